@@ -49,7 +49,7 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId
-from cluster_core.common.versioning.versions import TWO_STEP_DROPS
+from cluster_core.common.versioning.versions import RANGE_DROPS, TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -164,7 +164,8 @@ class IndexBackfill:
 
     async def _drop_all(self) -> None:
         if dropped := self._dropped():
-            await _each(self._led(), lambda one: one.drop(dropped), GROUPS_MAX)
+            by_range = self._router.cluster_version() >= RANGE_DROPS
+            await _each(self._led(), lambda one: one.drop(dropped, by_range=by_range), GROUPS_MAX)
 
     async def _backfill(self, definition: IndexDefinition) -> None:
         partitions = [one for one in self._building() if definition.id in one.cursors]

@@ -65,7 +65,7 @@ PACED_ENTRIES: Final = 48
 """The same while clients read: about one time slice of evaluation."""
 
 CLEAR_MAX: Final = 1_000
-"""Entries deleted by one command."""
+"""Entries deleted by one command, while older servers may be members."""
 
 DEFINITIONS_MAX: Final = 64
 """Indexes whose state one command changes."""
@@ -357,7 +357,7 @@ class PartitionIndexes:
         draft.define(*(dropping(one, still_enforced=one.id in keep) for one in constraints))
         await self._propose(draft)
 
-    async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
+    async def drop(self, definitions: Sequence[IndexDefinition], *, by_range: bool) -> None:
         """Stop maintaining these indexes, and delete their entries.
 
         A unique index of vertices is left alone until it is lifted.
@@ -372,7 +372,7 @@ class PartitionIndexes:
             some = left[at : at + DEFINITIONS_MAX]
             await self.move(some, IndexState.DROPPING)
             await self._wait_for_earlier(some)
-            await self._clear([self._range_of(one) for one in some])
+            await self._clear([self._range_of(one) for one in some], by_range=by_range)
             await self.move(some, IndexState.GONE)
 
     def _range_of(self, definition: IndexDefinition) -> tuple[bytes, bytes]:
@@ -381,7 +381,14 @@ class PartitionIndexes:
             prefix = keys.unique(self.replica.group, definition.id.to_bytes(4, "big"))
         return prefix, keys.after(prefix)
 
-    async def _clear(self, ranges: list[tuple[bytes, bytes]]) -> None:
+    async def _clear(self, ranges: list[tuple[bytes, bytes]], *, by_range: bool) -> None:
+        """Delete ``ranges``. In pages, they leave many range tombstones, which slow all reads."""
+        if by_range:
+            draft = self._draft()
+            for begin, end in ranges:
+                draft.clear(begin, end)
+            await self._propose(draft)
+            return
         while ranges:
             draft, room = self._draft(), CLEAR_MAX
             while ranges and room:

@@ -19,6 +19,9 @@ CATALOG_JOURNAL: Final = 11
 GC_JOURNAL: Final = 11
 """No release that opens this server's store writes without ``replication/gc_journal.py``."""
 
+RANGE_DROPS: Final = 11
+"""The entries of a dropped index are deleted as one range, and not also listed."""
+
 USER_UIDS: Final = 11
 """``User.uid``, which an older server would drop."""
 

@@ -23,6 +23,7 @@ from cluster_core.graph.requests.operations import (
     Operation,
     UpdateNode,
 )
+from cluster_core.replication.evaluation import Draft
 from cluster_core.scan.plan import Comparison, Count, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
@@ -157,6 +158,21 @@ async def test_a_dropped_index_leaves_nothing_and_may_be_declared_again(
     await until_ready(cluster)
     assert await count(cluster, 3) == (10, "Person.age")
     assert len(entries(cluster)) == 100
+
+
+async def test_a_drop_deletes_one_range_in_each_partition(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await execute(cluster, [CreateNode(("Person",), {"age": n}) for n in range(40)])
+    await cluster.declare_index("Person", "age")
+    await until_ready(cluster)
+    clear, cleared = Draft.clear, []
+    monkeypatch.setattr(partition_indexes, "CLEAR_MAX", 1)
+    monkeypatch.setattr(Draft, "clear", lambda *given: (cleared.append(given[1]), clear(*given)))
+    await cluster.drop_index("Person", "age")
+    await until_gone(cluster)
+    assert sum(begin[2:3] == keys.PROPERTY for begin in cleared) == 4
+    assert not entries(cluster)
 
 
 def entries(cluster: KotobaCluster) -> list[bytes]:

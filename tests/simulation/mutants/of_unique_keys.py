@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from cluster_core.catalog.schema import index_backfill
 from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.partitions import Partitions
@@ -209,6 +210,7 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
 def drops_index_by_leader_versions(patch: pytest.MonkeyPatch) -> None:
     """Dropping an index deletes only the versions that the leader has not collected."""
     clear = Draft.clear
+    patch.setattr(index_backfill, "RANGE_DROPS", 1_000)
     patch.setattr(Draft, "clear", lambda self, begin, _: clear(self, begin, begin))
 
 

@@ -256,11 +256,11 @@ def held(owner: type, method: str, *, after: bool = False) -> Iterator[list[asyn
     """
     called, calls = getattr(owner, method), []
 
-    async def late(*arguments: Any) -> Any:
-        result = await called(*arguments) if after else None
+    async def late(*arguments: Any, **named: Any) -> Any:
+        result = await called(*arguments, **named) if after else None
         calls.append(asyncio.Event())
         await calls[-1].wait()
-        return result if after else await called(*arguments)
+        return result if after else await called(*arguments, **named)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(owner, method, late)
@@ -274,9 +274,9 @@ def skipped_in(group: GroupId, *steps: str) -> Iterator[None]:
     """Make one partition skip these steps of ``PartitionIndexes``, as if its catalog were stale."""
 
     def skipping(step: Callable[..., Awaitable[None]]) -> Any:
-        async def elsewhere(self: PartitionIndexes, *arguments: Any) -> None:
+        async def elsewhere(self: PartitionIndexes, *arguments: Any, **named: Any) -> None:
             if self.replica.group != group:
-                await step(self, *arguments)
+                await step(self, *arguments, **named)
 
         return elsewhere
 
