@@ -87,8 +87,8 @@ class Advancer:
                 await view.hold_edges(split_edge(version.record)[0] for version in some)
             await self._apply(generation.change_vertex, vertices)
             await self._apply(generation.change_edge, edges)
-            for timestamp, some in groupby(hubs, attrgetter("timestamp")):
-                ids = [hub.id.to_bytes(ID_BYTES) for hub in some]
+            for timestamp, deleted in groupby(hubs, attrgetter("timestamp")):
+                ids = [hub.id.to_bytes(ID_BYTES) for hub in deleted]
                 await self._detach(view, ids, timestamp, point.timestamp)
             generation.complete(point.timestamp)
         current.point, current.cursor.states = point, states
