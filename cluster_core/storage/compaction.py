@@ -46,8 +46,8 @@ at most 2 % of a core under a steady trickle of writes and deletions.
 _TABLE: Final = 3
 """The length of the key prefix (group and table) by which deleted ranges are merged."""
 _SMALL_BYTES: Final = 256 << 20
-"""A smaller family is compacted in one run. The first range would cost as much anyway, because it
-includes all level-0 files.
+"""A family with less for each deleted range is compacted in one run. Under writes, each range
+costs about so much, since its run takes level 0 through the upper levels.
 """
 
 _Range = tuple[bytes, bytes]
@@ -150,7 +150,7 @@ class IdleCompaction:
         if not deleted:
             return []
         size = rdict.property_int_value("rocksdb.live-sst-files-size") or 0
-        if size < min(_SMALL_BYTES, room_bytes):
+        if size < min(_SMALL_BYTES * len(deleted), room_bytes):
             together = _span(deleted.values())
             deleted.clear()
             return [together]

@@ -32,6 +32,7 @@ PREFIX_BYTES: Final = 3 + ID_BYTES
 a vertex, share it, so a lookup opens only the files that contain the entity.
 """
 
+_LEVEL_0_FILES_MAX: Final = 400
 WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
 _DATA_BLOCK_BYTES: Final = 4 << 10
 """Larger blocks would save 4 % of the disk, but make the block cache less effective."""
@@ -106,6 +107,10 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
     # Compaction then fills levels from the top and leaves the lowest to ingested SST files.
     # Otherwise a small store would have one bottommost file that spans all partitions.
     options.set_level_compaction_dynamic_level_bytes(False)
+    # A stalled write blocks the event loop. The partitions of a load ingest their files together,
+    # and those stay in level 0 during a long compaction.
+    options.set_level_zero_slowdown_writes_trigger(_LEVEL_0_FILES_MAX)
+    options.set_level_zero_stop_writes_trigger(2 * _LEVEL_0_FILES_MAX)
     _use_fast_compression(options)
     return options
 

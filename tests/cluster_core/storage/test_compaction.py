@@ -215,3 +215,23 @@ def test_the_log_is_kept_when_there_is_no_space_to_flush_it(
     monkeypatch.setattr(rocks, "free_bytes", lambda _: 4 * MIB)
     rest(engine)
     assert not table_bytes(store)
+
+
+@pytest.mark.parametrize(("ranges", "runs"), [(2, 2), (5, 1)])
+def test_many_deleted_ranges_are_compacted_in_one_run(engine, monkeypatch, ranges, runs):
+    monkeypatch.setattr(compaction, "_SMALL_BYTES", MIB // 4)
+    write(engine, DATA, MIB)
+    engine._families[DATA].flush()
+    for table in range(ranges):
+        engine._compaction.deleted(DATA, b"k%02d" % table, b"k%02dz" % table)
+    assert len(engine._compaction._take(DATA, ROOM)) == runs
+
+
+def test_writes_are_not_delayed_by_many_files_in_level_0(engine):
+    data = engine._families[DATA]
+    data.set_options({"level0_file_num_compaction_trigger": "300"})
+    for _ in range(40):
+        write(engine, DATA, VALUE)
+        data.flush()
+    assert data.property_int_value("rocksdb.num-files-at-level0") == 40
+    assert not data.property_int_value("rocksdb.actual-delayed-write-rate")
