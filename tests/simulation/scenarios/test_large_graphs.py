@@ -205,6 +205,28 @@ def test_a_scan_beyond_its_limit_waits_for_a_build_that_ends_in_time(
     play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, limits=limits))
 
 
+def test_a_count_that_reads_more_than_its_estimate_waits_for_the_build_too(monkeypatch):
+    monkeypatch.setattr(cache_access, "REFUSED_COST_MIN", 0)
+    page = VersionSource._page
+
+    async def slowly(self, request):
+        await asyncio.sleep(2)
+        return await page(self, request)
+
+    async def scenario(world):
+        await settle(world)
+        (node,) = world.nodes
+        linked = (
+            "UNWIND range(1, 100) AS n CREATE (a) FOREACH (_ IN range(1, 9) | CREATE (a)-[:T]->(a))"
+        )
+        await cypher(node, linked)
+        monkeypatch.setattr(VersionSource, "_page", slowly)
+        assert await stored_or_cached(node, "MATCH (n) RETURN count(n)") == [100]
+
+    limits = LimitConfig(query_scanned_max=900)
+    play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, limits=limits))
+
+
 def test_a_build_of_a_search_index_resumes_after_errors(monkeypatch):
     async def scenario(world):
         await settle(world, AT_HOME_S)

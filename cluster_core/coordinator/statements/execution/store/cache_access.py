@@ -56,9 +56,11 @@ COSTLY_PATIENCES: Final = 8
 it would compete with that advance, and large joins take longer there than their cost suggests.
 """
 REFUSED_COST_MIN: Final = 100_000
+REFUSED_MARGIN: Final = 8
 REFUSED_TIME_SHARE: Final = 0.8
-"""A stored entry costs at least one unit, so the store may refuse a statement whose cost exceeds
-``query_scanned_max``. Unless it is short, it waits for this share of its time, instead of half.
+"""The store may refuse a statement whose cost is within that factor of ``query_scanned_max``. A
+scan of all nodes, for one, passes all relationships too. Unless it is short, such a statement waits
+for this share of its time.
 """
 PATIENCE_SNAPSHOTS: Final = 3
 PATIENCE_S_MAX: Final = 2.0
@@ -121,7 +123,7 @@ class StoreCacheAccess(StoreReads):
         """Return how long to wait for the cache, and how long while its advance progresses."""
         cache, left_s = self._context.columns, left_ms(self.snapshot_reader.deadline) / 2_000
         slow_s = min(PATIENCE_SNAPSHOTS * snapshot_s, PATIENCE_S_MAX)
-        if cost >= max(self._context.limits.query_scanned_max, REFUSED_COST_MIN):
+        if cost >= max(self._context.limits.query_scanned_max / REFUSED_MARGIN, REFUSED_COST_MIN):
             cost, left_s = math.inf, 2 * left_s * REFUSED_TIME_SHARE
         worth_s = limit_s = min(cost * COST_S, self.cache_wait_s_max)
         if worth_s >= COSTLY_S:
