@@ -103,6 +103,12 @@ def measure(folder: Path, scale: float, partitions: int) -> list[Step]:
     def join() -> None:
         cluster.start(cluster.add().node_id)
         cluster.wait_settled(_SETTLE_S)
+        with Client(cluster.urls[0]) as server:  # that covers only the default database
+            deadline = time.monotonic() + _SETTLE_S
+            while server.request("GET", "/v1/rebalance")["replicas_left"]:
+                if time.monotonic() > deadline:
+                    raise TimeoutError("the replicas were not rebalanced")
+                time.sleep(1)
 
     with closing(database), ExitStack() as stack:
 
