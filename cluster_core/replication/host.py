@@ -7,6 +7,7 @@ applies their output (``flush_loop.py``).
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -25,6 +26,13 @@ from cluster_core.replication.flush_loop import FlushLoop
 from cluster_core.replication.replica import Replica
 
 __all__ = ["Heard", "ReplicationHost"]
+
+LATE_TICKS: Final = 5
+LATENESS_S_MAX: Final = 0.15
+"""Lateness is the mean over so many ticks without the worst of them, so one stall is none."""
+USUAL_LATENESS_S: Final = 0.003
+SLACK_TURNS: Final = 16
+"""An exchange between servers waits for a core about so many times."""
 
 Heard = tuple[Collection[ReplicaId], Collection[ReplicaId], bool]
 
@@ -65,6 +73,12 @@ class ReplicationHost(FlushLoop):
         self._tick_task: asyncio.Task[None] | None = None
         self.delays: Final = Durations()
         """The lateness of ticks, which shows how long the event loop was blocked."""
+        self.slack_s = 0.0
+        """What to add to a timeout that starts more work, such as a retry or a fallback.
+
+        It is 0 unless this server is short of CPU time. Its peers then probably are too, and would
+        be taken for absent just when that work does the most harm.
+        """
         self._failover = Failover(config.raft, random, self._campaign)
 
     def start(self) -> None:
@@ -138,9 +152,12 @@ class ReplicationHost(FlushLoop):
 
         A burst of ticks would start elections for a period in which no message could be received.
         """
-        ticks = Ticker(self._config.raft.tick_ms / 1000)
+        ticks, recent = Ticker(self._config.raft.tick_ms / 1000), deque[float](maxlen=LATE_TICKS)
         while True:
-            self.delays.add(await ticks.next())
+            self.delays.add(late_s := await ticks.next())
+            recent.append(min(late_s, LATENESS_S_MAX))
+            lateness_s = (sum(recent) - max(recent)) / (LATE_TICKS - 1)
+            self.slack_s = SLACK_TURNS * max(lateness_s - USUAL_LATENESS_S, 0.0)
             self._tick(asyncio.get_running_loop().time())
 
     def _tick(self, now: float) -> None:

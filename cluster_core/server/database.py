@@ -46,6 +46,7 @@ from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
+from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
@@ -256,6 +257,7 @@ class Database:
         )
         self.sharding = Sharding(self.router)
         self.router.rpc.serve(SEARCH, self._serve_search)
+        self._sampler = Sampler(self.router, self.engine)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
         self.router.rpc.handle("fragment", self._serve_fragment, cancellable=True)
@@ -348,10 +350,8 @@ class Database:
         from cluster_core.coordinator.derived.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
-        from cluster_core.coordinator.statements.reads.statistics import Sampler
         from cluster_core.files.files import CsvFiles
 
-        sampler = Sampler(self.router, self.engine)
         # With the id, a later database of this name does not inherit the files.
         export_subfolder = f"{self.name}-{self.id}" if self.id else ""
         context = StatementContext(
@@ -360,7 +360,7 @@ class Database:
             self.writes,
             self.indexes,
             self.router,
-            sampler,
+            self._sampler,
             self.clock,
             self._server.random,
             self.config.limits,

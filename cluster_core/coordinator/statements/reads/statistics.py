@@ -3,7 +3,8 @@
 Ids are hashes, so the first entries of a label in a partition are a uniform sample, and the
 position of the last one in the id space estimates their number (Bar-Yossef et al., Counting
 Distinct Elements in a Data Stream, 2002). Sixteen entries from each of 64 partitions are accurate
-to a few percent. A server samples its own replicas on demand and caches the result briefly.
+to a few percent. A server samples its own replicas on demand and caches the result briefly. One
+without a replica of the database asks a server that has some.
 """
 
 from __future__ import annotations
@@ -17,10 +18,12 @@ from typing import Final
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
+from cluster_core.errors import KotobaError
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import record_kind, record_properties
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import SLICE_WORK, record_work
+from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import Router
 from cluster_core.scan.plan import Where
 from cluster_core.scan.predicates import compile_where
@@ -43,6 +46,8 @@ SAMPLE_TTL_S: Final = (1.0, 30.0)
 """Bounds on a sample's lifetime: one second per hundred entities, as small counts change
 quickly.
 """
+
+ASK_TIMEOUT_S: Final = 0.3
 
 _IDS: Final = 1 << 8 * ID_BYTES
 
@@ -75,6 +80,12 @@ class Sample:
 
 _UNKNOWN: Final = Sample(1_000.0, [])
 
+_Drawn = tuple[float, list[bytes]] | None
+"""An estimated count and some records, or None without a replica."""
+_SAMPLE: Final = Method[tuple[int, str | None], _Drawn](
+    "sample", Codec.msgpack(tuple[int, str | None]), Codec.msgpack(_Drawn), cancellable=True
+)
+
 
 class Sampler:
     """Samples the local replicas and caches the samples."""
@@ -82,8 +93,10 @@ class Sampler:
     def __init__(self, router: Router, engine: Engine) -> None:
         self._router = router
         self._engine = engine
+        self._asks_again_at = 0.0
         self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
         """Each sample with its expiry, in event loop time."""
+        router.rpc.serve(_SAMPLE, lambda _, request: self._draw_here(*request))
 
     async def of_each(self, kind: int, labels: Iterable[str]) -> dict[str | None, Sample]:
         """Return a sample per label, and under None the largest, which stands for all entities."""
@@ -100,7 +113,7 @@ class Sampler:
         if sample is None or until <= now:
             if sample is not None:  # other statements use the old sample during the refresh
                 self._known[kind, label] = (now + SAMPLE_TTL_S[0], sample)
-            sample = await self._draw(kind, label)
+            sample = await self._draw(kind, label) or sample or _UNKNOWN
             ttl_s = min(max(SAMPLE_TTL_S[0], sample.count / 100), SAMPLE_TTL_S[1])
             self._known.pop((kind, label), None)
             self._known[kind, label] = (now + ttl_s, sample)
@@ -112,7 +125,32 @@ class Sampler:
         """Forget the samples of ``label``, or all."""
         self._known = {key: it for key, it in self._known.items() if label not in (None, key[1])}
 
-    async def _draw(self, kind: int, label: str | None) -> Sample:
+    async def _draw(self, kind: int, label: str | None) -> Sample | None:
+        drawn = await self._draw_here(kind, label) or await self._ask_holder(kind, label)
+        if drawn is None:
+            return None
+        properties, time_slice = [], TimeSlice(SLICE_WORK)
+        for record in drawn[1]:
+            properties.append(record_properties(record))
+            await time_slice.spend(record_work(record))
+        return Sample(drawn[0], properties)
+
+    async def _ask_holder(self, kind: int, label: str | None) -> _Drawn:
+        """After a failure, plans do without statistics for a while, rather than wait each time."""
+        router, now = self._router, asyncio.get_running_loop().time
+        holders = router.rpc.peers & router.electorate(router.partitions.groups)
+        if not holders or now() < self._asks_again_at:
+            return None
+        leader = router.leader(router.partitions.groups[0])
+        holder = leader if leader is not None and leader in holders else min(holders)
+        try:
+            deadline = now() + ASK_TIMEOUT_S + router.host.slack_s
+            return await router.rpc.call(holder, _SAMPLE, (kind, label), deadline)
+        except KotobaError:
+            self._asks_again_at = now() + SAMPLE_TTL_S[1] / 3
+            return None
+
+    async def _draw_here(self, kind: int, label: str | None) -> _Drawn:
         count, seen = 0.0, 0
         drawn: list[tuple[EntityId, GroupId]] = []
         partitions, time_slice = self._router.partitions, TimeSlice(PAIRS_PER_TURN)
@@ -124,9 +162,9 @@ class Sampler:
             count, seen = count + here, seen + 1
             drawn += [(one, group) for one in ids]
             await time_slice.spend(_SEEK_PAIRS)
-        if not seen:
-            return _UNKNOWN
-        return Sample(count * partitions.count / seen, await self._properties(sorted(drawn)))
+        return (
+            (count * partitions.count / seen, await self._records(sorted(drawn))) if seen else None
+        )
 
     async def _first_of(
         self, group: GroupId, kind: int, label: str | None, time_slice: TimeSlice
@@ -157,8 +195,8 @@ class Sampler:
         share = (1 + int.from_bytes(reached[place].ljust(ID_BYTES, b"\0"), "big")) / _IDS
         return len(ids) / share, ids
 
-    async def _properties(self, drawn: list[tuple[EntityId, GroupId]]) -> list[dict[str, Value]]:
-        found: list[dict[str, Value]] = []
+    async def _records(self, drawn: list[tuple[EntityId, GroupId]]) -> list[bytes]:
+        found: list[bytes] = []
         size, time_slice = 0, TimeSlice(SLICE_WORK)
         for entity, group in drawn[:RECORDS_MAX]:
             _, record = mvcc.newest(self._engine, keys.entity(group, entity)) or (0, b"")
@@ -166,6 +204,6 @@ class Sampler:
             if size > RECORD_BYTES_MAX:
                 break
             if record:
-                found.append(record_properties(record))
-                await time_slice.spend(record_work(record))
+                found.append(record)
+                await time_slice.spend(1)
         return found
