@@ -90,6 +90,8 @@ class StatusApi(FacadeBase):
             syncs=node.host.syncs,
             flushes=node.host.flushes,
             delays=node.host.delays,
+            snapshots=node.host.snapshot_rounds,
+            background_s=node.host.pacer.times_s(),
             failures=node.databases.failures(),
             leader_changes=node.events.leader_changes,
             peers_connected=len(node.relay.direct),

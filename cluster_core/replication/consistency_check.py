@@ -35,7 +35,6 @@ import msgspec
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
 from cluster_core.common.scheduling.deadlines import Ticker, within
-from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.supervision import report_failure, spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
@@ -298,8 +297,8 @@ class ConsistencyChecker:
                     of_all.update(len(key).to_bytes(4, "big") + key)
                     of_all.update(len(value).to_bytes(4, "big") + value)
             if work >= STEP_S:
-                await asyncio.sleep(work / self._config.consistency_check_share)
-                await give_way()
+                share = self._config.consistency_check_share
+                await self._host.pacer.rest("consistency_checks", work, ceiling=share, floor=share)
                 replica.require_intact()
                 work = 0.0
         if replica.mode.turn != reading.turn:

@@ -63,7 +63,8 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
     ``version`` is that of the sender's table, and ``known`` that of its copy of the receiver's.
     ``table`` is included if the receiver lacks it. ``closed`` and ``levels`` are those of the
     active groups that the sender leads. ``quiescent`` encodes the ``Indexes`` of the others, in
-    which ``quiescent_closed`` is closed. ``subscriptions`` are the sender's.
+    which ``quiescent_closed`` is closed. ``subscriptions`` are the sender's, and ``requests`` is
+    the count of its pacer.
     """
 
     number: int
@@ -77,6 +78,7 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
     quiescent: bytes = b""
     quiescent_closed: Timestamp = 0
     subscriptions: list[GroupId] = []
+    requests: int = 0
 
 
 class _Listed(NamedTuple):
@@ -217,6 +219,7 @@ class CoalescedHeartbeats:
             self._clock.now()  # otherwise the clock stands still while nothing is written
         self._check_peers()
         self._subscriptions.tick()
+        self._host.pacer.note_requests(self._rpc.node_id, self._host.pacer.requests)
         self._sends_levels = self._sends_levels or self._cluster_version() >= LEVELS_IN_BEATS
         self._led.update(lists_quiescent=self._sends_levels)
         quiescent_closed = self._quiescent_acknowledged()
@@ -255,7 +258,7 @@ class CoalescedHeartbeats:
         if omitted := self._subscriptions.omitted(peer):
             closed = [announcement for announcement in closed if announcement[0] not in omitted]
             levels = {group: level for group, level in levels.items() if group not in omitted}
-        if peer not in self._recent_clocks():
+        if not self._sends_levels and peer not in self._recent_clocks():
             # The peer may run an older release without coalesced heartbeats.
             self._closed.tell(peer, closed)
         last = self._last_beats.get(peer)
@@ -272,6 +275,7 @@ class CoalescedHeartbeats:
             self._encoded_quiescent(peer, omitted),
             quiescent_closed,
             sorted(self._subscriptions.own),
+            self._host.pacer.requests,
         )
         self._rpc.tell(peer, "beat", _encode(beat))
 
@@ -323,6 +327,8 @@ class CoalescedHeartbeats:
             due = led.keys() & self._unsettled(beat, before, quiescent) if is_same_table else led
             self._hear_leaders(peer, [led[group] for group in sorted(due)], beat.levels, quiescent)
         self._subscriptions.hear(peer, beat.subscriptions)
+        if last is None or beat.requests != last.requests:
+            self._host.pacer.note_requests(peer, beat.requests)
         self._closed.learn_shared(peer, beat.quiescent_closed, quiescent)
         self._closed.hear(beat.closed)
         self._heard(peer, beat.heard, beat.clock)

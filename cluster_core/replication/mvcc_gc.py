@@ -19,7 +19,6 @@ partition if the journal is incomplete.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -81,24 +80,24 @@ _NAMED_PER_PAIR: Final = 16
 VISITED_MAX: Final = 50_000
 """The keys that a pass remembers, so that it visits an often changed one only once."""
 
-PAUSE_S: Final = 0.02
-"""The pause after a full step. Without a backlog, it limits collection to a tenth of a core, or
-about 25,000 pairs/s. The first pass in a new cluster finds nothing, and ends before the first
-write.
+STEP_S: Final = 0.002
+REST: Final = 10
+"""The rest after a step, as a multiple of its time. Without a backlog, that allows about 25,000
+pairs/s. The first pass in a new cluster finds nothing, and ends before the first write.
 """
 
 SPEEDUP_MAX: Final = 10
-"""A backlog shortens the pauses by up to this factor, which leaves half a core to other work.
-While clients read, the pacer leaves them four fifths.
-"""
+"""A backlog shortens the pauses by up to this factor, which leaves half a core to other work."""
 
 FLUSH_PAIRS: Final = 20_000
 """The store is flushed after passes that deleted so many pairs. Until then, scans step over
 RocksDB's own tombstones without yielding, at 0.5 us each.
 """
 
-_PAUSE_MIN: Final = 0.05
-"""The fraction of ``PAUSE_S`` that follows an empty step."""
+_STEP_MIN: Final = 0.05
+"""An empty step counts as this fraction of ``STEP_S``."""
+_FLOOR: Final = 0.4
+"""The part of its share that collection keeps beside clients and other background work."""
 
 LOOK_EVERY_S: Final = 0.5
 """The interval between checks for work."""
@@ -457,9 +456,12 @@ class MvccGarbageCollector:
                 if is_full and self._cluster_version() >= GC_JOURNAL:
                     self._mark_journal_complete(replica.group)
                 return
-            share = min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS)
-            pause_s = PAUSE_S * share / self._speedup(collected, replica.horizon)
-            await asyncio.sleep(max(pause_s, self._host.pacer.rest_s(began)))
+            estimate_s = STEP_S * min(1.0, _STEP_MIN + collection.looked_at / STEP_PAIRS)
+            worked_s = max(scheduler().steady_s() - began, estimate_s)
+            share = 1 / (1 + REST / self._speedup(collected, replica.horizon))
+            await self._host.pacer.rest(
+                "garbage_collection", worked_s, ceiling=share, floor=_FLOOR * share
+            )
 
     def _needs_full_pass(self, replica: Replica) -> bool:
         """Loaded data has little garbage, so its pass waits until all of it can be collected."""

@@ -17,6 +17,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, Random
+from cluster_core.common.reports.metrics import SnapshotMetrics
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
@@ -56,6 +57,7 @@ class ReplicaSet(ABC):
         self._watches: list[Watch] = []
         self._scopes: dict[GroupId, Scope[Replica]] = {}
         self.pacer: Final = Pacer()
+        self.snapshot_rounds: Final = SnapshotMetrics()
         self.record_cache: Final = RecordCache(
             engine, config.storage.cache_bytes_max, memory, lambda: clock.latest
         )

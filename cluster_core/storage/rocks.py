@@ -84,7 +84,7 @@ files of two memtables.
 _SOME_BYTES: Final = 256 << 10
 """Enough free space for an SST file without keys and its metadata."""
 _CROWDED_FILES: Final = 12
-"""The number of level-0 files at which the store is crowded. RocksDB throttles writes at 20."""
+"""The number of level-0 files at which the store is crowded."""
 _MEASURE_INTERVAL_S: Final = 1.0
 """The minimum interval between measurements of folder size and free space."""
 

@@ -57,9 +57,9 @@ EDGES_MAX: Final = 5_000
 """If all have the same source, its partition evaluates them in one turn of about 50 ms."""
 
 PACED_EDGES: Final = 1_000
-PACED_REST: Final = 2.0
-"""While clients read, bundles have at most so many edges, and each is followed by a rest of so many
-times its duration (``common/scheduling/pacer.py``).
+PACED_WEIGHT: Final = 0.6
+"""While bundles are paced, they have at most so many edges. Only this part of their duration counts
+as work, since it includes the waits for replication.
 """
 
 FEW_EDGES: Final = 128
@@ -194,10 +194,12 @@ class Bundles:
             if len(edges) > edges_max:
                 batch.queue.appendleft(edges[edges_max:])
                 edges = edges[:edges_max]
-            lost = await self._without_leader(edges, min(batch.deadline, within(FIND_LEADER_S)))
+            soon = min(batch.deadline, within(FIND_LEADER_S + self._router.host.slack_s))
+            lost = await self._without_leader(edges, soon)
             leaderless, led = _split(edges, lost)
             batch.leaderless.append(leaderless)
-            async with pacer.step(PACED_REST, batch.paced_until) if is_paced else nullcontext():
+            step = pacer.step("batches", batch.paced_until, PACED_WEIGHT)
+            async with step if batch.may_postpone else nullcontext():
                 await self._commit(led, batch)
 
     async def _cut(self, items: Sequence[Item]) -> list[list[_Edge]]:

@@ -18,7 +18,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.scheduling.pacer import EVALUATION_REST, paced_until
+from cluster_core.common.scheduling.pacer import paced_until
 from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
@@ -289,7 +289,7 @@ class Executor:
                 if unpaused and unpaused + work > JOBS_PER_TURN:
                     await give_way(LOCK_HOLDERS)
                     unpaused = 0
-                async with pacer.step(EVALUATION_REST, until) if is_paced else nullcontext():
+                async with pacer.step("batches", until) if until else nullcontext():
                     begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work

@@ -29,6 +29,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
@@ -78,11 +79,8 @@ PAUSE_AFTER: Final = 256
 idempotency records, and reading them at once would delay heartbeats by half a second.
 """
 
-REST: Final = 8.0
-"""Ratio of a scan's pause to its preceding read time, so that scanning a huge table leaves most of
-a core free. The time spent processing the pairs is excluded, since it may include waiting for a
-peer.
-"""
+WALK_SHARE: Final = 0.1
+"""The most time that the scans of huge tables take, also on an idle server."""
 
 _Found = TypeVar("_Found")
 
@@ -415,7 +413,9 @@ async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], 
         await time_slice.spend(1)
 
 
-async def walk(replica: Replica, table: bytes) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def walk(
+    replica: Replica, table: bytes, pacer: Pacer
+) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """Yield the applied pairs of a table or key prefix as of now, with pauses."""
     clock = asyncio.get_running_loop().time
     scan = replica.scan(table)
@@ -430,5 +430,5 @@ async def walk(replica: Replica, table: bytes) -> AsyncGenerator[tuple[bytes, by
             yield pair
         unpaused += len(pairs)
         if unpaused >= PAUSE_AFTER:
-            await asyncio.sleep(REST * reading_s)
+            await pacer.rest("record_expiry", reading_s, ceiling=WALK_SHARE, floor=WALK_SHARE / 2)
             unpaused, reading_s = 0, 0.0

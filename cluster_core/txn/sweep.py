@@ -16,6 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import META_GROUP, GroupId, Timestamp
 from cluster_core.errors import KotobaError
@@ -154,10 +155,11 @@ class Sweep:
             record = decode_transaction(value)
             return record.state is RecordState.ABORTED and record.begin <= horizon
 
-        await self._forget_among(replica, walk(replica, keys.REFUSAL), is_behind, horizon)
+        pacer = self._router.host.pacer
+        await self._forget_among(replica, walk(replica, keys.REFUSAL, pacer), is_behind, horizon)
         await self._forget_among(replica, walk_records(replica), is_aborted_behind, horizon)
         held: Counter[bytes] = Counter()
-        await self._forget_among(replica, _expired(replica, oldest, held), lambda _: True)
+        await self._forget_among(replica, _expired(replica, oldest, held, pacer), lambda _: True)
         replica.dedupe_refused = owners_refused(held, self._records_max(replica.group))
 
     def _records_max(self, group: GroupId) -> int:
@@ -207,20 +209,20 @@ class Sweep:
 
 
 async def _expired(
-    replica: Replica, oldest: Timestamp, held: Counter[bytes]
+    replica: Replica, oldest: Timestamp, held: Counter[bytes], pacer: Pacer
 ) -> AsyncGenerator[_Pair, None]:
     """Yield the idempotency records written before ``oldest``, and count the rest in ``held``.
 
     A batch's responses are yielded before the record that leads to them, and only if all expired.
     """
-    async with aclosing(walk(replica, keys.DEDUPE)) as entries:
+    async with aclosing(walk(replica, keys.DEDUPE, pacer)) as entries:
         async for key, value in entries:
             entry, name = (
                 decode_idempotency_record(value),
                 key[len(keys.dedupe(replica.group, b"")) :],
             )
             if entry.timestamp < oldest:
-                below = [] if entry.results else await _answers(replica, name)
+                below = [] if entry.results else await _answers(replica, name, pacer)
                 if all(decode_idempotency_record(answer).timestamp < oldest for _, answer in below):
                     for answer in below:
                         yield answer
@@ -229,6 +231,6 @@ async def _expired(
             held[owner_of(name)] += 1
 
 
-async def _answers(replica: Replica, batch: bytes) -> list[_Pair]:
+async def _answers(replica: Replica, batch: bytes, pacer: Pacer) -> list[_Pair]:
     """Return the stored responses of a batch: at most 10,000, of 150 bytes each."""
-    return [pair async for pair in walk(replica, keys.ANSWER + batch)]
+    return [pair async for pair in walk(replica, keys.ANSWER + batch, pacer)]

@@ -336,6 +336,7 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     )
     yield from _lock_metrics(measures.locks)
     yield from _memory_metrics(measures.memory)
+    yield from _load_metrics(measures)
     yield from _column_cache_metrics(measures.columns)
     yield from _search_metrics(measures.search)
     yield from _backup_metrics(measures.backups)
@@ -360,6 +361,22 @@ def _lock_metrics(locks: LockMetrics) -> Iterator[Metric]:
         "Transactions that lost their locks to a waiter; see lock_waits.",
         locks.passed,
     )
+
+
+def _load_metrics(server: ServerMetrics) -> Iterator[Metric]:
+    rounds = server.snapshots
+    for name, meaning, count in (
+        ("rounds", "Snapshot rounds that this server has run.", rounds.rounds),
+        ("refusals", "Those that another round or a write has refused.", rounds.refused),
+        ("missed_grants", "Waits for another server's round that timed out.", rounds.missed_grants),
+    ):
+        yield _counter(f"kotoba_snapshot_{name}", meaning, count)
+    for at, verb in enumerate(("running", "waiting")):
+        meaning = f"Time that each kind of background work has spent {verb}."
+        family = CounterMetricFamily(f"kotoba_background_{verb}_seconds", meaning, labels=("work",))
+        for work, *seconds in server.background_s:
+            family.add_metric((work,), seconds[at])
+        yield family
 
 
 def _memory_metrics(memory: MemoryMetrics) -> Iterator[Metric]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container, Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, islice
@@ -26,7 +25,7 @@ from cluster_core.catalog.schema.index_cache import IndexCache
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.scheduling.pacer import EVALUATION_REST, Pacer
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Overloaded
@@ -254,7 +253,7 @@ class PartitionIndexes:
             is_paced = len(entities) > PACED_ENTRIES // 4 and pacer.is_active
             some = entities[:PACED_ENTRIES] if is_paced else entities
             try:
-                async with pacer.step(EVALUATION_REST) if is_paced else nullcontext():
+                async with pacer.step("index_builds", None if is_paced else 0.0):
                     draft, count, locked = self._draft_entries(definition, kind, some)
             except Overloaded:
                 await asyncio.sleep(OVERLOAD_PAUSE_S)  # clients come first

@@ -18,6 +18,7 @@ __all__ = [
     "MemoryMetrics",
     "SearchMetrics",
     "ServerMetrics",
+    "SnapshotMetrics",
 ]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
@@ -103,6 +104,15 @@ class LockMetrics:
         self.waited_s += waited_s
 
 
+@dataclass(slots=True)
+class SnapshotMetrics:
+    """The snapshot rounds that this server has run, and the grants that it has missed."""
+
+    rounds: int = 0
+    refused: int = 0
+    missed_grants: int = 0
+
+
 class MemoryMetrics(NamedTuple):
     """The total of the memory budget, if it has one, and figures by share."""
 
@@ -159,3 +169,6 @@ class ServerMetrics(NamedTuple):
     locks: LockMetrics = LockMetrics()
     store_bytes: tuple[tuple[str, int], ...] = ()
     """The memory of the store's caches and buffers, by name."""
+    snapshots: SnapshotMetrics = SnapshotMetrics()
+    background_s: Sequence[tuple[str, float, float]] = ()
+    """Each kind of background work, with the time that it has run and that it has waited."""

@@ -1,9 +1,12 @@
-"""Pacer: slows bulk work down while clients read anywhere in the cluster.
+"""Pacer: one budget for all background work of a server, while clients use the cluster.
 
-The scheduler (``scheduler.py``) is not enough for index builds, imports and rebalancing. They run
-on all servers at once, and much of their cost is replication, which never gives way. A strong read
-needs a response from each of those servers. So while snapshot rounds for clients keep arriving, a
-server runs one small *step* of bulk work at a time, and rests in proportion to its duration.
+The scheduler (``scheduler.py``) is not enough for index builds, imports, rebalancing and the like.
+They run on all servers at once, and much of their cost is replication, which never gives way. A
+small request needs responses from several of those servers. So while requests keep arriving
+anywhere, which heartbeats tell, all kinds of background work together get ``SHARE`` of the time.
+
+Work pays after each slice, by a rest. A kind may also have a *ceiling*, which holds on an idle
+cluster too, and a *floor*, which it gets however many others share the budget.
 """
 
 from __future__ import annotations
@@ -12,8 +15,8 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
-from typing import Final
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Final, Literal, get_args
 
 from cluster_core.common.scheduling.deadlines import part_way
 from cluster_core.common.scheduling.scheduler import (
@@ -23,22 +26,35 @@ from cluster_core.common.scheduling.scheduler import (
     scheduler,
 )
 
-__all__ = ["EVALUATION_REST", "Pacer", "paced_until"]
+__all__ = ["FLOOR", "SHARE", "Pacer", "Work", "paced_until"]
 
-READS_MIN: Final = 4
+Work = Literal[
+    "backups",
+    "batches",
+    "cache_builds",
+    "consistency_checks",
+    "garbage_collection",
+    "index_builds",
+    "record_expiry",
+    "replica_copies",
+]
+
+SHARE: Final = 0.2
+FLOOR: Final = 0.02
+REQUESTS_MIN: Final = 4
 WINDOW_S: Final = 2.0
-"""Bulk work is paced if there were so many reads in this time."""
-EVALUATION_REST: Final = 5.0
-"""The rest after a step that only evaluates and proposes. Its replication runs meanwhile."""
-BACKGROUND_REST: Final = 4.0
-BACKGROUND_REST_S_MAX: Final = 0.1
-"""The same for local work that no client waits for, and that all servers do at the same time."""
+"""Work is paced if the cluster has had so many requests in this time."""
+EVALUATION_WEIGHT: Final = 1.2
+"""A step that evaluates and proposes counts for more, since its replication follows."""
 REST_S_MAX: Final = 1.0
 STEP_S_MAX: Final = 1.0
 """A step that takes longer is probably blocked, and loses its turn."""
+SLICE_S_MAX: Final = 0.1
+"""A slice counts as no longer, since the process may have been paused."""
 PACED_FRACTION: Final = 0.4
 UNPACED_S: Final = 10.0
 """A request is paced for that fraction of its time, not counting so many seconds at its end."""
+_TIMER_S: Final = 0.001
 
 
 def paced_until(deadline: float) -> float:
@@ -46,17 +62,42 @@ def paced_until(deadline: float) -> float:
     return min(part_way(deadline - UNPACED_S, PACED_FRACTION), deadline - UNPACED_S)
 
 
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
 class Pacer:
-    """The bulk work of one server."""
+    """The background work of one server."""
 
     def __init__(self) -> None:
-        self._reads = deque([-math.inf], READS_MIN)
+        self.requests = 0
+        """The count of this server's reads and writes for clients, other than paced batches."""
+        self.ran_s: Final[dict[Work, float]] = dict.fromkeys(get_args(Work), 0.0)
+        self.waited_s: Final = dict(self.ran_s)
+        self._counts: dict[str, int] = {}
+        self._arrivals = deque([-math.inf], REQUESTS_MIN)
+        self._paid_until = -math.inf
+        """The time at which the budget has paid for all work so far."""
+        self._ceilings_paid_until: dict[tuple[Work, str], float] = {}
         self._turn = asyncio.Lock()
         self._blocked_reads = 0
 
+    def note_requests(self, server: str, count: int) -> None:
+        """Take note of the :attr:`requests` of a server, this one included."""
+        if (new := count - self._counts.get(server, count)) > 0:
+            self._arrivals.extend([_now()] * min(new, REQUESTS_MIN))
+        self._counts[server] = count
+
+    @property
+    def is_active(self) -> bool:
+        return _now() < self._arrivals[0] + WINDOW_S
+
+    def times_s(self) -> list[tuple[str, float, float]]:
+        return [(work, ran_s, self.waited_s[work]) for work, ran_s in self.ran_s.items()]
+
     @contextmanager
     def blocked_read(self) -> Iterator[None]:
-        """Mark a read that waits for a build, and so starts no rounds that would pace others."""
+        """Mark a read that waits for a build."""
         self._blocked_reads += 1
         try:
             yield
@@ -68,31 +109,52 @@ class Pacer:
         if self._blocked_reads:
             await asyncio.sleep(REST_S_MAX)
 
-    def note_read(self) -> None:
-        """Count a snapshot round for a client, of this server or another."""
-        self._reads.append(asyncio.get_running_loop().time())
+    async def rest(
+        self,
+        work: Work,
+        worked_s: float,
+        *,
+        ceiling: float = 1.0,
+        floor: float = FLOOR,
+        job: str = "",
+    ) -> None:
+        """End a slice that took ``worked_s``, and return when the next may start.
 
-    @property
-    def is_active(self) -> bool:
-        return asyncio.get_running_loop().time() < self._reads[0] + WINDOW_S
+        Each ``job`` of a kind has its own ceiling.
+        """
+        self.ran_s[work] += worked_s
+        now, worked_s, until = _now(), min(worked_s, SLICE_S_MAX), -math.inf
+        if self.is_active:
+            until = now + worked_s * (1 / floor - 1)
+            if self._paid_after(worked_s) <= until:  # work on its floor would starve the rest
+                until = self._paid_until = self._paid_after(worked_s)
+        if ceiling < 1:
+            paid = self._ceilings_paid_until
+            for key in [key for key, end in paid.items() if end < now - worked_s]:
+                del paid[key]
+            paid[work, job] = paid.get((work, job), now - worked_s) + worked_s / ceiling
+            until = max(until, paid[work, job])
+        lose_priority()
+        if until - now >= _TIMER_S:
+            await asyncio.sleep(until - now)
+        await give_way()
+        self.waited_s[work] += _now() - now
 
-    def rest_s(self, began: float) -> float:
-        """Return the rest for a lone background task, whose step began at that steady time."""
-        worked_s = scheduler().steady_s() - began
-        return min(BACKGROUND_REST * worked_s, BACKGROUND_REST_S_MAX) if self.is_active else 0.0
+    def _paid_after(self, worked_s: float, weight: float = 1.0) -> float:
+        now = _now()
+        paid_until = max(self._paid_until, now - worked_s) + weight * worked_s / SHARE
+        return min(paid_until, now + REST_S_MAX)
 
     @asynccontextmanager
-    async def step(self, rest: float, until: float | None = None) -> AsyncIterator[None]:
-        """Run a step, and delay the next by ``rest`` times its duration.
+    async def step(
+        self, work: Work, until: float | None = None, weight: float = EVALUATION_WEIGHT
+    ) -> AsyncIterator[None]:
+        """Run a step of work that has many tasks. They take turns, and wait before their steps.
 
-        No step waits beyond ``until``.
+        No step waits beyond ``until``. The end of a step never yields.
         """
-        if not (self.is_active and await self._take_turn(until)):
-            yield
-            return
-        steady_s, began = scheduler().steady_s, None
-        loop = asyncio.get_running_loop()
-        is_held = True
+        steady_s, loop = scheduler().steady_s, asyncio.get_running_loop()
+        asked, expiry, is_held = loop.time(), None, False
 
         def release() -> None:
             nonlocal is_held
@@ -100,21 +162,25 @@ class Pacer:
                 is_held = False
                 self._turn.release()
 
-        expiry = loop.call_later(STEP_S_MAX, release)
         try:
-            await give_way(LOCK_HOLDERS)
+            if self.is_active and (until is None or asked < until):
+                lose_priority()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(until):
+                        is_held = await self._turn.acquire()
+                        await asyncio.sleep(self._paid_until - loop.time())
+                expiry = loop.call_later(STEP_S_MAX, release)
+                await give_way(LOCK_HOLDERS)
+            self.waited_s[work] += loop.time() - asked
             began = steady_s()
-            yield
+            try:
+                yield
+            finally:
+                self.ran_s[work] += (worked_s := steady_s() - began)
+                if expiry is not None and not loop.is_closed():
+                    self._paid_until = self._paid_after(worked_s, weight)
         finally:
-            rest_s = 0.0 if began is None else min(rest * (steady_s() - began), REST_S_MAX)
-            if not loop.is_closed():
+            if expiry is not None:
                 expiry.cancel()
-                loop.call_later(rest_s, release)
-
-    async def _take_turn(self, until: float | None) -> bool:
-        lose_priority()
-        try:
-            async with asyncio.timeout_at(until):
-                return await self._turn.acquire()
-        except TimeoutError:
-            return False
+            if not loop.is_closed():
+                release()

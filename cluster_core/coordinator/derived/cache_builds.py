@@ -21,7 +21,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Shard
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
-from cluster_core.common.scheduling.scheduler import give_way, scheduler
+from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded
@@ -44,6 +44,9 @@ REPORT_S: Final = 15.0
 ESTIMATED_S_MIN: Final = 3.0
 _PROGRESS: Final = "building the column cache of database %s: %d %% of the store is read"
 
+_SLICE_S_MAX: Final = 0.03
+"""The rest of a longer time between two rests was a wait for another server."""
+
 
 class Builds:
     """Makes the generations of one cache, one at a time, and reports their sizes for sharding."""
@@ -61,7 +64,7 @@ class Builds:
         database: str,
         new_cursor: Callable[[], ChangeCursor],
         now: Callable[[], Awaitable[ReadPoint]],
-        rest_s: Callable[[float], float],
+        rest: Callable[[float], Awaitable[None]],
     ) -> None:
         self._source = source
         self._advancer = advancer
@@ -73,7 +76,7 @@ class Builds:
         self._database = database
         self._new_cursor = new_cursor
         self._now = now
-        self._rest_s = rest_s
+        self._pay = rest
         self._rested_at = self._rested_s = 0.0
         self.began = 0.0
         self.ends = 0.0
@@ -160,17 +163,17 @@ class Builds:
 
         async def spend(work: int) -> None:
             time_slice.work += work
-            if time_slice.is_used_up:
+            if time_slice.work >= SLICE_US or scheduler().is_overdue():
                 await self._rest()
-                await time_slice.yield_now()
-                self._rested_at = scheduler().steady_s()
+                time_slice.work = 0
 
         return Builder(timestamp, file, scratch, self._budget.resize_build, spend, shard)
 
     async def _rest(self) -> None:
-        if rest_s := self._rest_s(self._rested_at):
-            await asyncio.sleep(rest_s)
-            self._rested_s += rest_s
+        ended = scheduler().steady_s()
+        await self._pay(min(ended - self._rested_at, _SLICE_S_MAX))
+        self._rested_at = scheduler().steady_s()
+        self._rested_s += self._rested_at - ended
 
     async def _built(self, point: ReadPoint) -> Current:
         """Read the store. A whole build that outgrows the budget may start again sharded."""
@@ -193,8 +196,7 @@ class Builds:
                     log.info(_PROGRESS, self._database, 100 * read)
                 if page.after:
                     await self._rest()
-                    await give_way()
-                    self._rested_at, began = scheduler().steady_s(), self.began + self._rested_s
+                    began = self.began + self._rested_s
                     if not read or now() < began + ESTIMATED_S_MIN:  # too few ids for an estimate
                         read = (len(cursor.states) + 1) / len(partitions)
                     self.ends = began + (now() - began) / read

@@ -35,6 +35,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pacer import SHARE
 from cluster_core.common.scheduling.scheduler import Request, give_way, lose_priority
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
@@ -85,6 +86,7 @@ DISK_RESERVES: Final = 2
 """The files are written while so many times the disk reserve is free, and deleted at half that."""
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
+WANTED_FLOOR: Final = 0.4
 RESHARD_S: Final = 5.0
 """A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
@@ -144,11 +146,12 @@ class ColumnCache:
             database=database,
             new_cursor=lambda: ChangeCursor(router, self._epoch),
             now=self._now,
-            rest_s=self._build_rest_s,
+            rest=self._rest,
         )
         self._read_at = 0.0
         self._current: Current | None = None
         self._building: asyncio.Task[None] | None = None
+        self._build_waiters = 0
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
         self._built_s = 0.0
@@ -319,9 +322,13 @@ class ColumnCache:
         if self._current is not None or (building := self.build(point)) is None:
             return self._current is not None
         until = max(deadline, self._builds.began + SMALL_BUILD_S)
-        while not building.done() and self._builds.ends <= until and now() < until:
-            lose_priority()
-            await asyncio.wait([building], timeout=min(until - now(), RETRY_S))
+        self._build_waiters += 1
+        try:
+            while not building.done() and self._builds.ends <= until and now() < until:
+                lose_priority()
+                await asyncio.wait([building], timeout=min(until - now(), RETRY_S))
+        finally:
+            self._build_waiters -= 1
         return building.done()
 
     async def _wait_for(
@@ -564,10 +571,11 @@ class ColumnCache:
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
-    def _build_rest_s(self, began: float) -> float:
-        """A build is paced only as long as no statement has asked for the cache."""
+    async def _rest(self, worked_s: float) -> None:
+        """A build gets more time once statements ask for the cache, and all while one waits."""
         is_wanted = self._read_at + RECENT_S > self._builds.began
-        return 0.0 if is_wanted else self._router.host.pacer.rest_s(began)
+        floor = 1.0 if self._build_waiters else WANTED_FLOOR if is_wanted else SHARE / 2
+        await self._router.host.pacer.rest("cache_builds", worked_s, floor=floor)
 
     async def _build(self, point: ReadPoint) -> None:
         loop, current, retry_s = asyncio.get_running_loop(), None, RETRY_S

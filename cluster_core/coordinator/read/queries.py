@@ -17,6 +17,7 @@ from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.resources.tenants import OWNER, Slots
+from cluster_core.common.scheduling.scheduler import REQUEST
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
 from cluster_core.coordinator.read.point_reads import ReadCallback
@@ -69,6 +70,7 @@ class Queries:
         in_flight: Slots,
     ) -> None:
         self._reads = reads
+        self._pacer = reads.pacer
         self._follower_reads = follower_reads
         self._staleness_bound = staleness_bound
         self._router = router
@@ -93,6 +95,7 @@ class Queries:
         max_staleness_ms: int | None = None,
     ) -> QueryResult:
         """Run a query on a snapshot with the requested :class:`Freshness`."""
+        self._pacer.requests += 1
         query, sought = (
             await self._resolve_keys(asked, deadline)
             if isinstance(asked, KeyedQuery)
@@ -116,6 +119,7 @@ class Queries:
 
     def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """Try the point-read fast path (``point_reads.py``)."""
+        self._pacer.requests += 1
         return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
 
     async def _resolve_keys(
@@ -192,6 +196,7 @@ class Queries:
         self, freshness: Freshness, as_of: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:
         """A snapshot for a multi-step read. Even ``eventual`` gets a real one if available."""
+        self._pacer.requests += REQUEST.get() is not None
         if freshness.session is not None and freshness.consistency != "strong":
             self._require_kept(freshness.session, "this session")
         is_unbounded = (

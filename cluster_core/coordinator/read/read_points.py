@@ -112,6 +112,7 @@ class Reads:
         self._closed = closed
         self.engine = engine
         self.record_cache = router.host.record_cache
+        self.pacer = router.host.pacer
         self.cluster_version = router.cluster_version
         self.indexes = indexes
         self.index_reads = IndexReads(router.rpc, clock)

@@ -33,7 +33,9 @@ class RoundRequest(msgspec.Struct, array_like=True, frozen=True):
     hold_ms: int
     known: int
     is_for_clients: bool = False
-    """False for background readers, which slow no bulk work (``common/scheduling/pacer.py``)."""
+    """Up to 0.5.0, a server paces its bulk work while such requests arrive."""
+    is_shared: bool = False
+    """True if the runner's last verified round served the readers of several servers."""
 
 
 class RoundResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -66,7 +68,10 @@ _decode_release = msgspec.msgpack.Decoder(Release).decode
 
 
 class SnapshotResponder:
-    """Serves both rounds. ``announce(runner)`` returns the ticket for a response, or 0."""
+    """Serves both rounds. ``announce(runner)`` returns the ticket for a response, or 0.
+
+    ``on_round(runner, request)`` is called first.
+    """
 
     def __init__(
         self,
@@ -74,6 +79,7 @@ class SnapshotResponder:
         leaders: ConfirmedLeaders,
         clock: HybridClock,
         announce: Callable[[NodeId], int],
+        on_round: Callable[[NodeId, RoundRequest], None],
     ) -> None:
         self._rpc = router.rpc
         self._host = router.host
@@ -81,6 +87,7 @@ class SnapshotResponder:
         self._leaders = leaders
         self._clock = clock
         self._announce = announce
+        self._on_round = on_round
         self._rpc.handle_at_once("snapshot", self._serve_request)
         self._rpc.handle_at_once("release", self._serve_release)
 
@@ -114,8 +121,7 @@ class SnapshotResponder:
 
     def _serve_request(self, peer: NodeId, request_id: int, body: bytes) -> None:
         request = _decode_request(body)
-        if request.is_for_clients:
-            self._host.pacer.note_read()
+        self._on_round(peer, request)
         response = self.respond((peer, request.number), request.timestamp, request.hold_ms / 1000)
         if response is None:
             error = NoLeader("the clock waits for its ceiling to be on disk")

@@ -240,20 +240,18 @@ class SnapshotRunner:
         if self._host.is_closed or self._router.is_dropped:
             raise self._router.closed_error()
         self._numbers += 1
+        self._counts.rounds += 1
         round_ = _Round(self._numbers, timestamp)
+        deadline = within(max(PATIENCE_S + self._host.slack_s, hold_s))
         # Build the frames before raising the local clock. A frame that carried T to a server ahead
         # of the request would let it write above T before it holds anything.
+        flags = self._host.pacer.is_active, self.is_shared
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
-            request = RoundRequest(
-                round_.number, timestamp, int(hold_s * 1000), known, self.has_clients
-            )
-            answer = self._rpc.ask(peer, "snapshot", _encode(request), deadline=within(PATIENCE_S))
+            request = RoundRequest(round_.number, timestamp, int(hold_s * 1000), known, *flags)
+            answer = self._rpc.ask(peer, "snapshot", _encode(request), deadline=deadline)
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
-        if self.has_clients:
-            self._host.pacer.note_read()
-            self.has_clients = False
         own = self._responder.respond((self._router.node_id, round_.number), timestamp, hold_s)
         self._take(round_, self._router.node_id, own)
         patience = asyncio.get_running_loop().call_later(hold_s or patience_s, _give_up, round_)

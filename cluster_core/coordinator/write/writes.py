@@ -59,6 +59,7 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.graph.requests.validation import check_batch, check_operation
 from cluster_core.replication.router import Router
+from cluster_core.txn.edge_batches import FEW_EDGES
 from cluster_core.txn.items import Item, TransactionItem
 
 __all__ = ["Writes"]
@@ -210,7 +211,7 @@ class Writes:
         """
         check_batch(operations, self._limits)
         cost = min(len(operations), BATCH_COST_MAX)
-        tenant = self._enter(cost)
+        tenant = self._enter(cost, is_paced=len(operations) > FEW_EDGES)
         try:
             outcomes = await self._batches.execute(
                 operations, eventual, idempotency_key, principal, deadline
@@ -253,6 +254,7 @@ class Writes:
         """
         count = min(item.operation_count(), self._limits.transaction_operations_max)
         if item.owner:
+            self._router.host.pacer.requests += 1
             self._in_flight.keep(tenant := OWNER.get().tenant, count)
         else:
             tenant = self._enter(count)
@@ -274,7 +276,8 @@ class Writes:
         """Return a partition led here, for new vertices that should be co-located."""
         return self._placement.partition()
 
-    def _enter(self, count: int) -> Tenant:
+    def _enter(self, count: int, *, is_paced: bool = False) -> Tenant:
+        self._router.host.pacer.requests += not is_paced
         try:
             self._in_flight.acquire(tenant := OWNER.get().tenant, count)
         except Overloaded:

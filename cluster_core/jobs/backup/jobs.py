@@ -27,9 +27,17 @@ from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.sources import Part, Source
-from cluster_core.jobs.backup.throttle import SHARE_MIN, Share
 
-__all__ = ["ALL_DATABASES", "EVERY_S_MAX", "Backup", "BackupJob", "BackupRequest", "ChainEnd"]
+__all__ = [
+    "ALL_DATABASES",
+    "EVERY_S_MAX",
+    "SHARE_MIN",
+    "Backup",
+    "BackupJob",
+    "BackupRequest",
+    "ChainEnd",
+    "Share",
+]
 
 ENDED_KEPT: Final = 10
 """The number of finished backups that a job keeps for display."""
@@ -41,6 +49,9 @@ EVERY_S_MAX: Final = 366 * 86_400
 
 ALL_DATABASES: Final = "*"
 
+SHARE_MIN: Final = 0.01
+
+Share = Annotated[float, Meta(ge=SHARE_MIN, le=1.0)]
 _Every = Annotated[int, Meta(ge=1, le=EVERY_S_MAX)]
 
 

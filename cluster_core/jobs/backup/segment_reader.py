@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -22,6 +23,8 @@ from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pacer import SHARE
+from cluster_core.common.scheduling.scheduler import SLICE_S, give_way
 from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
@@ -29,9 +32,9 @@ from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import added, sum_of
 from cluster_core.jobs.archive.segments import Segment, SegmentBuilder, encode_page
 from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.jobs import Share
 from cluster_core.jobs.backup.pins import collected
 from cluster_core.jobs.backup.scanner import BackupScanner, Found
-from cluster_core.jobs.backup.throttle import Share, Throttle
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
@@ -106,9 +109,8 @@ _STEP: Final = Method("backup.step", SegmentRequest, SegmentResult, cancellable=
 class _TargetState:
     """This server's state for one target."""
 
-    def __init__(self, repository: BackupRepository | None, pace: Throttle) -> None:
+    def __init__(self, repository: BackupRepository | None) -> None:
         self.repository = repository
-        self.pace = pace
         self.room = asyncio.Semaphore(AT_ONCE)
         self.shared: Span | None = None
         """The backup whose ``job.json`` was last found in the target."""
@@ -200,16 +202,16 @@ class SegmentReader:
             repository = BackupRepository(self._targets.open(target)) if target else None
             if len(self._states) == OPEN_TARGETS_MAX:
                 del self._states[next(iter(self._states))]
-            self._states[target] = _TargetState(repository, Throttle(self._steady_s))
+            self._states[target] = _TargetState(repository)
         return self._states[target]
 
     async def _page(self, step: SegmentRequest, state: _TargetState) -> SegmentResult:
         draft = SegmentBuilder(self._config.backup.page_rows)
         position = await self._read(step, state, draft)
         page = draft.page
-        async with state.pace.turn(step.share):
+        async with self._slice(step):
             total = _sum_of(page)
-        async with state.pace.turn(step.share):
+        async with self._slice(step):
             name, packed = encode_page(page)
         if step.wanted == "send":
             return SegmentResult(
@@ -226,7 +228,7 @@ class SegmentReader:
         while True:
             draft = SegmentBuilder(self._config.backup.page_rows)
             reached = await self._read(replace(step, position=position), state, draft)
-            async with state.pace.turn(step.share):
+            async with self._slice(step):
                 total = added(total, sum_of(draft.page.rows))
             if reached is None:
                 return SegmentResult(total.to_bytes(32, "big"))
@@ -247,7 +249,7 @@ class SegmentReader:
             else (scanning.by_time if step.by_time else scanning.everything)(step.position)
         )
         try:
-            return await _fill(draft, found, state.pace, step.share, replica)
+            return await self._fill(draft, found, step, replica)
         finally:
             _require_kept(replica, step.span)  # also explains an error about a missing version
 
@@ -274,26 +276,39 @@ class SegmentReader:
                 )
             await asyncio.sleep(self._config.raft.tick_ms / 4000)
 
+    async def _fill(
+        self, draft: SegmentBuilder, found: Iterator[Found], step: SegmentRequest, replica: Replica
+    ) -> bytes | None:
+        looked = 0
+        while True:
+            async with self._slice(step) as is_over:
+                _require_intact(replica)
+                for position, rows, requests in found:
+                    for row in rows:
+                        draft.add(row)
+                    for request in requests:
+                        draft.add_key(request)
+                    looked += 1
+                    if draft.is_full or looked == LOOKED_MAX:
+                        return position
+                    if is_over():
+                        break
+                else:
+                    return None
 
-async def _fill(
-    draft: SegmentBuilder, found: Iterator[Found], pace: Throttle, share: float, replica: Replica
-) -> bytes | None:
-    looked = 0
-    while True:
-        async with pace.turn(share) as is_over:
-            _require_intact(replica)
-            for position, rows, requests in found:
-                for row in rows:
-                    draft.add(row)
-                for request in requests:
-                    draft.add_key(request)
-                looked += 1
-                if draft.is_full or looked == LOOKED_MAX:
-                    return position
-                if is_over():
-                    break
-            else:
-                return None
+    @asynccontextmanager
+    async def _slice(self, step: SegmentRequest) -> AsyncIterator[Callable[[], bool]]:
+        """Run a slice, which must not await. Yields a function that tells when it is over.
+
+        A share above that of all background work is the operator's wish, and holds under load too.
+        """
+        await give_way()
+        began, share = self._steady_s(), step.share
+        yield lambda: self._steady_s() >= began + SLICE_S
+        floor = share if share > SHARE else share / 4
+        await self._router.host.pacer.rest(
+            "backups", self._steady_s() - began, ceiling=share, floor=floor, job=step.target
+        )
 
 
 def _require_intact(replica: Replica) -> None:

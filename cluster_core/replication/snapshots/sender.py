@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from hashlib import sha256
 from typing import Final
 
@@ -23,7 +22,7 @@ from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.scheduling.pacer import EVALUATION_REST, Pacer
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
@@ -228,7 +227,7 @@ class _Outgoing:
         while chunk == b"":
             await give_way()
             is_paced = _is_spare(self._replica, self._target)
-            async with self._pacer.step(EVALUATION_REST, until) if is_paced else nullcontext():
+            async with self._pacer.step("replica_copies", until if is_paced else 0.0):
                 chunk = next(self._chunks, None)
         return chunk
 

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from cluster_core.common.scheduling.pacer import (
-    BACKGROUND_REST,
-    READS_MIN,
+    REQUESTS_MIN,
     REST_S_MAX,
+    SHARE,
     STEP_S_MAX,
     WINDOW_S,
     Pacer,
@@ -21,15 +21,15 @@ STEP_S = 0.01
 
 
 async def step(pacer, until=None, step_s=STEP_S):
-    async with pacer.step(3, until):
+    async with pacer.step("batches", until, 4 * SHARE):
         asyncio.get_running_loop().work(step_s)
 
 
-def duration_of(scenario, reads=READS_MIN):
+def duration_of(scenario, reads=REQUESTS_MIN):
     async def main():
         pacer, now = Pacer(), asyncio.get_running_loop().time
-        for _ in range(reads):
-            pacer.note_read()
+        for count in (100, 100 + reads):
+            pacer.note_requests("peer", count)
         await scenario(pacer, began := now())
         return pytest.approx(now() - began, abs=STEP_S / 2)
 
@@ -38,9 +38,10 @@ def duration_of(scenario, reads=READS_MIN):
 
 
 @pytest.mark.parametrize(
-    ("reads", "quiet_s", "rests"), [(READS_MIN, 0, 4), (READS_MIN - 1, 0, 0), (99, WINDOW_S + 1, 0)]
+    ("reads", "quiet_s", "rests"),
+    [(REQUESTS_MIN, 0, 4), (REQUESTS_MIN - 1, 0, 0), (99, WINDOW_S + 1, 0)],
 )
-def test_concurrent_steps_rest_in_turn_only_while_clients_read(reads, quiet_s, rests):
+def test_concurrent_steps_rest_in_turn_only_while_there_are_requests(reads, quiet_s, rests):
     async def scenario(pacer, _):
         await asyncio.sleep(quiet_s)
         await asyncio.gather(*(step(pacer) for _ in range(5)))
@@ -69,18 +70,78 @@ def test_a_cancelled_step_holds_up_no_other(turns):
     assert duration_of(scenario) == STEP_S
 
 
-@pytest.mark.parametrize(("reads", "rests"), [(READS_MIN, BACKGROUND_REST), (0, 0)])
-def test_a_background_task_rests_only_while_clients_read(reads, rests):
-    async def scenario(pacer, began):
+async def slices(pacer, work, count, **shares):
+    for _ in range(count):
         asyncio.get_running_loop().work(STEP_S)
-        await asyncio.sleep(pacer.rest_s(began))
+        await pacer.rest(work, STEP_S, **shares)
 
-    assert duration_of(scenario, reads) == (1 + rests) * STEP_S
+
+@pytest.mark.parametrize(
+    ("reads", "shares", "share"),
+    [
+        (0, {}, 1),
+        (REQUESTS_MIN, {}, SHARE),
+        (0, {"ceiling": 0.5}, 0.5),
+        (REQUESTS_MIN, {"ceiling": 0.1}, 0.1),
+        (REQUESTS_MIN, {"ceiling": 0.5, "floor": 0.5}, 0.5),
+    ],
+)
+def test_a_task_gets_its_share(reads, shares, share):
+    async def scenario(pacer, _):
+        await slices(pacer, "backups", 10, **shares)
+        assert pacer.ran_s["backups"] == pytest.approx(10 * STEP_S)
+        assert pacer.waited_s["backups"] == pytest.approx(10 * STEP_S * (1 / share - 1))
+
+    assert duration_of(scenario, reads) == 10 * STEP_S / share
+
+
+def test_all_kinds_share_one_budget():
+    async def scenario(pacer, _):
+        await asyncio.gather(*(slices(pacer, it, 10) for it in ("backups", "cache_builds")))
+
+    assert duration_of(scenario) == 20 * STEP_S / SHARE
+
+
+def test_the_tasks_of_a_kind_share_its_ceiling():
+    async def scenario(pacer, _):
+        await asyncio.gather(*(slices(pacer, "backups", 5, ceiling=0.1) for _ in range(3)))
+
+    assert duration_of(scenario, 0) == 15 * STEP_S / 0.1
+
+
+def test_a_floor_holds_beside_many_tasks():
+    async def scenario(pacer, began):
+        others = [asyncio.create_task(slices(pacer, "backups", 99)) for _ in range(5)]
+        await slices(pacer, "garbage_collection", 10, floor=0.1)
+        assert asyncio.get_running_loop().time() - began < 1.2 * 10 * STEP_S / 0.1
+        for task in others:
+            task.cancel()
+
+    duration_of(scenario)
+
+
+def test_work_on_its_floor_leaves_the_budget_to_the_rest():
+    async def scenario(pacer, began):
+        other = asyncio.create_task(slices(pacer, "cache_builds", 999, floor=0.4))
+        for _ in range(10):
+            await step(pacer)
+        assert asyncio.get_running_loop().time() - began < 10 * STEP_S / SHARE * 1.5
+        other.cancel()
+
+    duration_of(scenario)
+
+
+def test_each_job_has_its_own_ceiling():
+    async def scenario(pacer, began):
+        await asyncio.gather(*(slices(pacer, "backups", 10, ceiling=0.1, job=it) for it in "ab"))
+        assert asyncio.get_running_loop().time() - began < 1.2 * 10 * STEP_S / 0.1
+
+    duration_of(scenario, reads=0)
 
 
 def test_a_blocked_step_loses_its_turn():
     async def blocked(pacer):
-        async with pacer.step(3):
+        async with pacer.step("batches"):
             await asyncio.Event().wait()
 
     async def scenario(pacer, _):

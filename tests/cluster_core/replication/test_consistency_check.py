@@ -14,6 +14,7 @@ import pytest
 
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.ports import DATA
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
 from cluster_core.replication.consistency_check import ConsistencyChecker
@@ -70,7 +71,10 @@ class Leader:
         )
         replicas = {GROUP: self.replica}
         self.host = SimpleNamespace(
-            node_id="node1", replicas=replicas, watch=lambda: Watch(replicas, awake=replicas)
+            node_id="node1",
+            replicas=replicas,
+            pacer=Pacer(),
+            watch=lambda: Watch(replicas, awake=replicas),
         )
         self.comparison = ConsistencyChecker(
             cast("Any", self.host),

@@ -1,4 +1,4 @@
-"""Tests that every server paces its bulk work while clients read, and that the work stays right."""
+"""Tests that every server paces its bulk work beside clients, and that the work stays right."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from itertools import pairwise
 import pytest
 
 from cluster_core.common.scheduling.pacer import Pacer
+from cluster_core.coordinator.write import writes
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode
+from cluster_core.scan.plan import Get
 from cluster_core.txn import edge_batches, executor
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.column_cache import stored_or_cached
@@ -19,16 +21,22 @@ pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 NODES = 200
 
 
-@pytest.mark.parametrize("has_clients", [True, False])
-def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatch, has_clients):
-    turns, take_turn = [], Pacer._take_turn
-    monkeypatch.setattr(Pacer, "_take_turn", lambda *given: turns.append(1) or take_turn(*given))
+@pytest.mark.parametrize("client", ["strong read", "causal read", "get", "update", None])
+def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatch, client):
+    turns, charge, has_clients = [], Pacer._paid_after, client is not None
+    monkeypatch.setattr(Pacer, "_paid_after", lambda *given: turns.append(1) or charge(*given))
     monkeypatch.setattr(executor, "BULK_JOBS_MIN", 20)
+    monkeypatch.setattr(writes, "FEW_EDGES", 19)
     monkeypatch.setattr(edge_batches, "PACED_EDGES", 80)
 
     async def read(cluster):
-        if has_clients:
-            await cluster.execute_cypher("MATCH (n:Other) RETURN n")
+        if client == "update":
+            await cluster.execute_operation(CreateNode(("Other",), {}))
+        elif client == "get":
+            await cluster.execute_query(Get(cids=(bytes(32),)))
+        elif has_clients:
+            consistency = "strong" if client == "strong read" else "read_your_writes"
+            await cluster.execute_cypher("MATCH (n:Other) RETURN n", consistency=consistency)
         else:
             await cluster.node.default.statements.columns._now()
 
@@ -39,7 +47,7 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
         async def paced(work):
             for _ in range(4):
                 await reader.ask(read)
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(0.25)
             assert {node.cluster.node.host.pacer.is_active for node in world.nodes} == {has_clients}
             turns.clear()
             result = await writer.ask(work)

@@ -9,10 +9,9 @@ from pydantic import Field
 from cluster_core.catalog.databases import DATABASES_MAX
 from cluster_core.common.reports import status
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
-from cluster_core.jobs.backup.jobs import EVERY_S_MAX
+from cluster_core.jobs.backup.jobs import EVERY_S_MAX, SHARE_MIN
 from cluster_core.jobs.backup.pins import LEASE_S_MAX
 from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX
-from cluster_core.jobs.backup.throttle import SHARE_MIN
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.status import Pin
