@@ -84,6 +84,9 @@ class Columns(Protocol):
     @property
     def is_enabled(self) -> bool: ...
 
+    @property
+    def slack_s(self) -> float: ...
+
     async def at(self, point: ReadPoint, patience_s: float) -> Generation | None: ...
 
 
@@ -127,7 +130,7 @@ class CachedGather(ScatterGather):
     async def _from_cache(self, task: ScanTask | CountTask) -> ScanResult | CountResult:
         where = decode_where(task.where) if task.where else None
         names = _properties_of(task, where)
-        patience_s = min(PATIENCE_S, left_ms(self._deadline) / 2_000)
+        patience_s = min(PATIENCE_S + self._cache.slack_s, left_ms(self._deadline) / 2_000)
         if (generation := await self._cache.at(self.point, patience_s)) is None:
             raise _Unsuitable
         if names and generation.held is not None:

@@ -132,7 +132,8 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
             if (latest := self._latest) is None:
                 loop.call_soon(self._begin)
             else:
-                latest.timers.append(loop.call_at(latest.began + OVERTAKE_S, self._next, latest))
+                overtaken = latest.began + OVERTAKE_S + self._host.slack_s / 4
+                latest.timers.append(loop.call_at(overtaken, self._next, latest))
         return self._waiting
 
     def close(self) -> None:
@@ -148,14 +149,15 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         self._ask(round_, peers & first)
         round_.asked.add(self._router.node_id)
         if round_.others:
-            loop = asyncio.get_running_loop()
-            round_.timers.append(loop.call_later(ASK_OTHERS_S, self._overdue, round_))
+            loop, wait_s = asyncio.get_running_loop(), ASK_OTHERS_S + self._host.slack_s
+            round_.timers.append(loop.call_later(wait_s, self._overdue, round_))
         self._respond_here(questions, partial(self._take, round_, self._router.node_id))
 
     def _ask(self, round_: Round[_Question, _ResponseT], peers: frozenset[NodeId]) -> None:
+        deadline = within(PATIENCE_S + self._host.slack_s)
         for peer in sorted(peers):
             request = self._request(round_.questions, peer)
-            response = self._rpc.ask(peer, self._method, request, deadline=within(PATIENCE_S))
+            response = self._rpc.ask(peer, self._method, request, deadline=deadline)
             round_.asked.add(peer)
             response.add_done_callback(partial(self._responded, round_, peer))
 

@@ -155,16 +155,16 @@ async def find_leaders(
     router: Router, groups: Iterable[GroupId], deadline: float
 ) -> dict[GroupId, NodeId | None]:
     """Find the leaders of ``groups`` concurrently. A group maps to None if none is found soon."""
-    soon = min(deadline, within(FIND_LEADER_S))
+    soon = min(deadline, within(FIND_LEADER_S + router.host.slack_s))
     return await router.leaders(sorted(groups), soon)
 
 
 async def unblocked(
-    blocked: dict[_Blocked, asyncio.Future[None]], deadline: float
+    blocked: dict[_Blocked, asyncio.Future[None]], deadline: float, slack_s: float
 ) -> list[_Blocked]:
     """Wait briefly for the release of locks, and return the keys whose lock was released."""
     lose_priority()
-    patience_s = max(0.0, min(LOCK_WAIT_S, deadline - asyncio.get_running_loop().time()))
+    patience_s = max(0.0, min(LOCK_WAIT_S + slack_s, deadline - asyncio.get_running_loop().time()))
     released, held = await asyncio.wait(blocked.values(), timeout=patience_s)
     for future in held:
         future.cancel()
@@ -476,7 +476,7 @@ class Participant:
         error = Conflict("another transaction holds a conflicting lock; try again")
         for position in waiting:
             round_.answers[position] = Prepared(0, error.fields())
-        return await unblocked(waiting, deadline)
+        return await unblocked(waiting, deadline, self._router.host.slack_s)
 
     async def _serve_prepare(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_prepare(body)

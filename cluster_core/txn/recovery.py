@@ -156,7 +156,7 @@ class Recovery:
         coordinator = self._coordinated.get(transaction)
         if coordinator is not None:
             silence_s = self._config.replication.coordinator_silence_ms / 1000
-            await asyncio.wait([coordinator], timeout=silence_s)
+            await asyncio.wait([coordinator], timeout=silence_s + self._router.host.slack_s)
         while True:
             replica, evaluation = self._router.leading(home)
             value = evaluation.plain(keys.record(home, transaction))
@@ -283,7 +283,9 @@ class Recovery:
         if node == self._router.node_id:
             return intents
         transactions = [intent.transaction for intent in intents]
-        deadline = in_ms(self._config.replication.coordinator_silence_ms)
+        deadline = (
+            in_ms(self._config.replication.coordinator_silence_ms) + self._router.host.slack_s
+        )
         try:
             active = await self._router.rpc.call(node, _ACTIVE, transactions, deadline)
         except KotobaError as error:

@@ -157,7 +157,7 @@ class SegmentedPrepare:
 
     async def _prepare_here(self, item: PrepareItem, deadline: float) -> None:
         lose_priority()
-        patience = min(deadline, within(YOUNGER_WAIT_S))
+        patience = min(deadline, within(YOUNGER_WAIT_S + self._router.host.slack_s))
         while True:
             async with self._turn:
                 await give_way(LOCK_HOLDERS)

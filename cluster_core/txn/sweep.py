@@ -127,13 +127,13 @@ class Sweep:
         await self._recovery_of(replica.group).recover_intents(replica, self._silent_since())
 
     async def _recover_records(self, replica: Replica) -> None:
-        old = self._ago(self._config.coordinator_silence_ms)
+        old = self._ago(self._config.coordinator_silence_ms + int(1000 * self._router.host.slack_s))
         recovery = self._recovery_of(replica.group)
         await recovery.recover_records(replica, old)
         await recovery.delete_finished(replica, self._silent_since())
 
     def _silent_since(self) -> float:
-        return within(-self._config.coordinator_silence_ms / 1000)
+        return within(-self._config.coordinator_silence_ms / 1000 - self._router.host.slack_s)
 
     def _ago(self, ms: int) -> Timestamp:
         return self._clock.latest - (ms << 16)

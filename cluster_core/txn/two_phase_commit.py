@@ -299,7 +299,7 @@ class TwoPhaseCommit:
     async def _validate(self, transaction: Transaction, deadline: float) -> None:
         """Fix the commit timestamp, and validate the unlocked reads up to it."""
         read_sets, priority = transaction.request.unlocked, (transaction.begin, transaction.id)
-        patience = within(LOCK_WAIT_S)
+        patience = within(LOCK_WAIT_S + self._router.host.slack_s)
         while True:
             try:
                 commit = transaction.commit = self._clock.now()
@@ -328,7 +328,7 @@ class TwoPhaseCommit:
     ) -> None:
         """Commit the open ``transactions``. One that is older than a lock's holder may wait."""
         while blocked := await self._commit_unblocked(home, transactions, deadline):
-            transactions = await unblocked(blocked, deadline)
+            transactions = await unblocked(blocked, deadline, self._router.host.slack_s)
             for transaction in blocked:
                 if transaction not in transactions:
                     transaction.again = True

@@ -177,7 +177,7 @@ class Advancer:
             return
         self._leaders_until = now + LEADERS_ONLY_S  # unless this succeeds
         try:
-            async with asyncio.timeout(FOLLOWER_S_MAX):
+            async with asyncio.timeout(FOLLOWER_S_MAX + self._source.slack_s):
                 await together(list(starmap(read, fewer.items())))
         except TimeoutError:
             raise OutcomeUnknown("a follower did not reach the snapshot in time") from None

@@ -194,6 +194,10 @@ class ColumnCache:
         now = asyncio.get_running_loop().time()
         return 0.0 if self._advancing is None else now - self._advance_began
 
+    @property
+    def slack_s(self) -> float:
+        return self._source.slack_s
+
     async def close(self) -> None:
         self._is_closed = True
         tasks = [task for task in (self._building, self._advancing, self._deriving) if task]
@@ -241,7 +245,7 @@ class ColumnCache:
         if point.skip_intents or point.applied.keys() != set(self._router.partitions):
             return None
         self._note_read()
-        return self._in_use(await self._reach(point, GATHER_PATIENCE_S))
+        return self._in_use(await self._reach(point, GATHER_PATIENCE_S + self.slack_s))
 
     def peek(self, point: ReadPoint) -> Generation | None:
         """Return the generation as it is. It serves ``point`` only where :meth:`is_complete`."""

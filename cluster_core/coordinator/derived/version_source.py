@@ -180,6 +180,10 @@ class VersionSource:
         self.timeout_ms: Final = timeout_ms
         router.rpc.serve(_PAGE, self._serve)
 
+    @property
+    def slack_s(self) -> float:
+        return self._router.host.slack_s
+
     def has_large_graph(self) -> bool:
         replicas, partitions = self._router.replicas, self._router.partitions
         return bool(replicas) and is_large_partition(self._reads.engine, max(replicas), partitions)
@@ -287,7 +291,7 @@ class VersionSource:
         reads, time_slice, distinct = self._reads, TimeSlice(_PAIRS_PER_SLICE), set(partitions)
         replicas = reads.require_histories(distinct, point.timestamp)
         for partition in reads.unsettled(distinct, point):
-            async with asyncio.timeout(_LAG_S_MAX):
+            async with asyncio.timeout(_LAG_S_MAX + self.slack_s):
                 await reads.wait_applied(partition, point.applied[partition])
             await self._settle(partition, point, None, passes_hubs=True)
         records, size = list[bytes](), 0

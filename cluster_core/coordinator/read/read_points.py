@@ -202,6 +202,11 @@ class Reads:
         return ReadPoint(self._clock.latest, skip_intents=True)
 
     @property
+    def elsewhere_s(self) -> float:
+        """The timeout of a short request to a peer, for which there is a costlier fallback."""
+        return ELSEWHERE_S + self._router.host.slack_s
+
+    @property
     def has_every_partition(self) -> bool:
         return len(self._router.replicas) == self.partitions.count
 
@@ -232,7 +237,7 @@ class Reads:
         That server needs only its group's quorum, while a snapshot would query every server with
         voters. But it may reach fewer peers than this one does, and wait in vain.
         """
-        deadline = min(deadline, within(ELSEWHERE_S))
+        deadline = min(deadline, within(self.elsewhere_s))
         node, body = self._node_with(partition), _encode(_EntityRequest(digest, left_ms(deadline)))
         try:
             answer = await self._router.rpc.request(node, "entity", body, deadline=deadline)

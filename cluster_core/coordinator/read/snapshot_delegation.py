@@ -9,8 +9,12 @@ in each response to its runner, and in a notice if the runner knows of none of i
 runner returns a *grant*: a verified read point for the readers up to a ticket. Which tickets a
 round may serve follows from the proof in ``snapshot_rounds.py``.
 
-Nobody is elected, and nothing depends on agreement about the runner. A server whose grant is late
-runs its own rounds, and a server that receives a ticket never delegates it further.
+Nobody is elected, and nothing depends on agreement about the runner. A server that receives a
+ticket never delegates it further.
+
+A slow runner is not an absent one: if servers left it for rounds of their own, overload would add
+the work that sustains it. So the times stretch with the runner's holds, and a server waits for as
+long as rounds arrive. It avoids a silent runner, until that is seen to serve others.
 """
 
 from __future__ import annotations
@@ -26,7 +30,8 @@ import msgspec
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
-from cluster_core.coordinator.read.snapshot_runner import PATIENCE_S, Outcome
+from cluster_core.coordinator.read.snapshot_responder import RoundRequest
+from cluster_core.coordinator.read.snapshot_runner import HOLD_S, PATIENCE_S, Outcome
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 
@@ -44,11 +49,15 @@ runner may therefore be about as distant as the servers that the round waited fo
 
 GRANT_TIMEOUT_S: Final = 0.1
 GRANT_TIMEOUT_ROUNDS: Final = 4
-"""The timeout for a grant is ``GRANT_TIMEOUT_S`` plus this many of the server's own rounds."""
+"""A runner may be silent for ``GRANT_TIMEOUT_S`` plus so many of the server's own rounds."""
+
+GRANT_S_MAX: Final = 2.5
+"""The longest wait for a grant, which may have been lost, from a runner that is not silent."""
 
 BACKOFF_S: Final = 0.5
 BACKOFF_S_MAX: Final = 30.0
-"""After a timeout a server runs its own rounds. The time doubles until it gets a grant again."""
+"""After a timeout a server avoids that runner. The time doubles until it gets a grant again."""
+_TIMER_S: Final = 0.001
 
 
 class _Grant(msgspec.Struct, array_like=True, frozen=True):
@@ -76,8 +85,12 @@ class Delegator:
         self._round_trips: dict[NodeId, float] = {}
         self._reach_s = NEAR_S
         """The longest round trip to a runner while this contention lasts."""
-        self._contended_at = -math.inf
-        self._alone_until = 0.0
+        self._contended_at = self._shared_at = -math.inf
+        self._stretch_s = 0.0
+        """How much longer than usual the holds of the last shared round were."""
+        self._avoided_until: dict[NodeId, float] = {}
+        self._heard_at = 0.0
+        """When the wait began, or the last round of the runner arrived."""
         self._backoff_s = BACKOFF_S
         self._runner: NodeId | None = None
         """The server that the readers are waiting for."""
@@ -92,23 +105,45 @@ class Delegator:
         self._round_trips[peer] = min(seconds, known + (seconds - known) / 64)
 
     def on_refused(self, round_s: float) -> None:
-        self._reach_s = max(NEAR_S, 1.5 * round_s)
+        """Own rounds are now the worse choice. A silent runner still has no round trip time."""
+        self._reach_s = max(self._reach_s, 1.5 * round_s)
+        self._avoided_until.clear()
 
     def on_peer_down(self, peer: NodeId) -> None:
         self._forget(peer)
         if peer == self._runner:
             self._wake()
 
+    def on_round(self, peer: NodeId, request: RoundRequest) -> None:
+        now = within(0)
+        if peer == self._runner and request.is_shared:
+            self._heard_at = now
+        if request.is_shared and request.hold_ms and peer < self._router.node_id:
+            self._contended_at = self._shared_at = now
+            self._stretch_s = request.hold_ms / 1000 - HOLD_S
+            self._avoided_until.pop(peer, None)
+            if self._stretch_s > 0:  # a round trip may then be unknown, or inflated by load
+                self._round_trips.setdefault(peer, self._stretch_s)
+
+    @property
+    def is_runner_alive(self) -> bool:
+        """True if some lower server has just shared a round."""
+        return within(0) < self._shared_at + CONTENDED_S + self._stretch_s
+
     def choose(self) -> NodeId | None:
         """The server to delegate to, or None if this one should run the next round."""
-        now = within(0)
-        if now > self._contended_at + max(CONTENDED_S, self._reach_s):
-            self._reach_s = NEAR_S
+        now, reach_s = within(0), max(self._reach_s, self._stretch_s)
+        if now > self._contended_at + max(CONTENDED_S, self._reach_s) + self._stretch_s:
+            self._reach_s, self._stretch_s = NEAR_S, 0.0
             return None
-        if now < self._alone_until or self._router.cluster_version() < DELEGATED_SNAPSHOTS:
+        if self._router.cluster_version() < DELEGATED_SNAPSHOTS:
             return None
-        own = self._router.node_id
-        near = [peer for peer, seconds in self._round_trips.items() if seconds <= self._reach_s]
+        own, avoided = self._router.node_id, self._avoided_until
+        near = [
+            peer
+            for peer, seconds in self._round_trips.items()
+            if seconds <= reach_s and now >= avoided.get(peer, 0)
+        ]
         runner = min(self._router.rpc.peers.intersection(near), default=own)
         return runner if runner < own else None
 
@@ -122,14 +157,23 @@ class Delegator:
             self._announced[runner] = last
             self._router.rpc.tell(runner, "snapshot.ticket", _encode(last))
         loop = asyncio.get_running_loop()
-        timeout_s = min(GRANT_TIMEOUT_S + GRANT_TIMEOUT_ROUNDS * round_s, PATIENCE_S)
-        timer = loop.call_later(timeout_s, self._give_up, runner)
+        began = self._heard_at = loop.time()
+        self._timer = loop.call_later(GRANT_TIMEOUT_S, self._look, runner, began, round_s)
         self._runner, self._waiting = runner, loop.create_future()
         try:
             await self._waiting
         finally:
-            timer.cancel()
+            self._timer.cancel()
             self._runner = self._waiting = None
+
+    def _look(self, runner: NodeId, began: float, round_s: float) -> None:
+        silence_s = GRANT_TIMEOUT_S + GRANT_TIMEOUT_ROUNDS * round_s + self._stretch_s
+        silence_s = min(silence_s, PATIENCE_S) + self._router.host.slack_s
+        end, loop = min(self._heard_at + silence_s, began + GRANT_S_MAX), asyncio.get_running_loop()
+        if end - loop.time() > _TIMER_S:
+            self._timer = loop.call_at(end, self._look, runner, began, round_s)
+        else:
+            self._give_up(runner)
 
     def announce(self, peer: NodeId, ticket: int) -> int:
         """Note that ``peer`` runs a round while readers wait. Returns the ticket to send, or 0."""
@@ -157,7 +201,8 @@ class Delegator:
 
     def _give_up(self, runner: NodeId) -> None:
         self._forget(runner)
-        self._alone_until = within(self._backoff_s)
+        self._router.host.snapshot_rounds.missed_grants += 1
+        self._avoided_until[runner] = within(self._backoff_s)
         self._backoff_s = min(2 * self._backoff_s, BACKOFF_S_MAX)
         self._wake()
 
@@ -187,7 +232,7 @@ class RemoteReaders:
     def add(self, peer: NodeId, ticket: int) -> None:
         if ticket > max(self._served.get(peer, 0), self.tickets.get(peer, 0)):
             self.tickets[peer] = ticket
-            self._deadlines[peer] = within(PATIENCE_S)
+            self._deadlines[peer] = within(GRANT_S_MAX)
             self._on_waiting()
 
     def drop(self, until: float = math.inf) -> None:

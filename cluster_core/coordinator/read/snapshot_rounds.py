@@ -68,7 +68,6 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.scheduling.scheduler import REQUEST
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
@@ -116,7 +115,7 @@ class SnapshotRounds:
         """The number of the newest reader. Like a request id, it is not reused after a restart."""
         self._reading: asyncio.Task[None] | None = None
         self._is_closed = False
-        self._has_failed = False
+        self._has_failed = self._was_refused = False
         self._round_s = 0.0
         """The duration of the last round 1."""
         self._paused_until = 0.0
@@ -126,7 +125,7 @@ class SnapshotRounds:
             router,
             leaders,
             clock,
-            SnapshotResponder(router, leaders, clock, self._announce),
+            SnapshotResponder(router, leaders, clock, self._announce, self._delegator.on_round),
             on_response=self._delegator.on_response,
             on_ticket=self._remote.add,
         )
@@ -149,7 +148,6 @@ class SnapshotRounds:
         """
         future: asyncio.Future[Snapshot] = asyncio.get_running_loop().create_future()
         self._ticket += 1
-        self.runner.has_clients |= REQUEST.get() is not None
         self._readers.append(_Reader(self._ticket, future, deadline))
         self._start()
         try:
@@ -172,7 +170,6 @@ class SnapshotRounds:
         return self._has_failed and self._reading is not None
 
     def _on_remote_reader(self) -> None:
-        self.runner.has_clients = True  # only frequent readers delegate
         if not self._is_closed:
             self._start()
 
@@ -200,7 +197,10 @@ class SnapshotRounds:
 
     def _choose_runner(self) -> NodeId | None:
         """The server to delegate to. In an outage, only its own rounds tell a server the cause."""
-        if self._remote.tickets or self._has_failed or self._router.is_dropped:
+        is_in_outage = self._has_failed and not (
+            self._was_refused or self._delegator.is_runner_alive
+        )
+        if self._remote.tickets or is_in_outage or self._router.is_dropped:
             return None
         return self._delegator.choose()
 
@@ -211,11 +211,14 @@ class SnapshotRounds:
             outcome = await self.runner.now()
         except NoLeader as error:
             self._has_failed = True
+            self.runner.is_shared = self._was_refused = False
             self._fail(error, within(RETRY_DELAY_S))
             await asyncio.sleep(RETRY_DELAY_S)
         except KotobaError as error:
+            self.runner.is_shared = False
             self._fail(error, math.inf)
         else:
+            self._was_refused = outcome is None
             if outcome is None:
                 self._delegator.on_refused(max(self._round_s, within(0) - began))
                 self._remote.drop(began)
@@ -230,7 +233,8 @@ class SnapshotRounds:
         if servers > 1 or len(self._readers) > 1:
             round_2_s = 0.0 if outcome.verified is None else self._round_s
             pause_s = round_2_s + PAUSE_ROUNDS * (self._round_s + round_2_s)
-            self._paused_until = within(min(pause_s, PAUSE_S_MAX))
+            self._paused_until = within(min(pause_s, PAUSE_S_MAX + self._router.host.slack_s / 4))
+        self.runner.is_shared = servers > 1
         self._resolve(ticket, Snapshot(outcome.point, outcome.verified))
         if remote:
             self._remote.serve(remote, outcome, is_shared=servers > 1)
@@ -239,6 +243,7 @@ class SnapshotRounds:
         return self._delegator.announce(runner, self._ticket) if self._readers else 0
 
     def _on_grant(self, ticket: int, point: ReadPoint) -> None:
+        self._has_failed = False
         self._resolve(ticket, Snapshot(point))
 
     def _resolve(self, ticket: int, snapshot: Snapshot) -> None:

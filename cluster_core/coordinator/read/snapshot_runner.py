@@ -34,7 +34,10 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = ["PATIENCE_S", "Outcome", "SnapshotRunner"]
 
 HOLD_S: Final = 0.05
-"""The initial limit on the duration of a hold. It is doubled when it proves too short."""
+HOLD_ROUNDS: Final = 4
+"""A hold lasts at least ``HOLD_S``, and so many times as long as a recent round. It is doubled when
+it proves too short.
+"""
 
 PATIENCE_S: Final = 1.0
 """The timeout for a response, and for a round at a past timestamp."""
@@ -129,8 +132,9 @@ class SnapshotRunner:
         self._rpc = router.rpc
         self._host = router.host
         self._clock = clock
-        self.has_clients = False
-        """True if a client's request has begun to wait since the last round."""
+        self.is_shared = False
+        """See :attr:`RoundRequest.is_shared`."""
+        self._counts = router.host.snapshot_rounds
         self._responder = responder
         self._on_response = on_response
         self._on_ticket = on_ticket
@@ -171,13 +175,18 @@ class SnapshotRunner:
         """Double the hold duration, because holds expired too early."""
         self._hold_s = min(2 * self._hold_s, HOLD_S_MAX)
 
+    @property
+    def _next_hold_s(self) -> float:
+        return min(max(self._hold_s, HOLD_S + self._host.slack_s), HOLD_S_MAX)
+
     async def _with_holds(self) -> Outcome:
         timestamp = self._clock.beyond(self._margin(), self._lead)
-        round_, verdict = await self._ask(timestamp, self._hold_s)
+        round_, verdict = await self._ask(timestamp, self._next_hold_s)
         verified = self._release(round_)
         self._quiet = self._quiet + 1 if self._logs_unchanged(round_) else 0
         self._refusals = 0
-        self._hold_s = max(HOLD_S, 0.9 * self._hold_s)
+        needed_s = min(HOLD_ROUNDS * (within(0) - round_.began), 2 * self._hold_s, HOLD_S_MAX)
+        self._hold_s = max(HOLD_S, 0.9 * self._hold_s, needed_s)
         verified.add_done_callback(self._on_verified)
         leaders = self._led_by(verdict)
         joined = {node: ticket for node in leaders if (ticket := round_.answers[node].ticket)}
@@ -191,7 +200,7 @@ class SnapshotRunner:
         """Try a double collect. Returns None if the round is void."""
         self._quiet = 0
         timestamp = self._clock.beyond(self._margin(), self._lead)
-        round_, verdict = await self._ask(timestamp, 0.0, self._hold_s)
+        round_, verdict = await self._ask(timestamp, 0.0, self._next_hold_s)
         leaders = self._led_by(verdict)
         if self._may_follow_a_higher_snapshot(timestamp, leaders):
             raise _Refused(self._clock.latest)
@@ -226,6 +235,7 @@ class SnapshotRunner:
     def _take_higher(self, clock: Timestamp, round_s: float) -> None:
         """Lead wall time by enough to pass a peer's ``clock``, which runs on during a round."""
         self._refusals += 1
+        self._counts.refused += 1
         needed = max(self._clock.ahead(clock), int(round_s * first_of_ms(1000)))
         self._lead = min(needed + (LEAD_STEP << min(self._refusals, 10)), LEAD_MAX)
         with suppress(Refused):  # the round is then repeated without this clock
@@ -351,7 +361,9 @@ class SnapshotRunner:
 
         for peer in sorted(waiting):
             body = _encode(Release(round_.number, round_.answers[peer].version))
-            answer = self._rpc.ask(peer, "release", body, deadline=within(PATIENCE_S))
+            answer = self._rpc.ask(
+                peer, "release", body, deadline=within(max(PATIENCE_S, self._next_hold_s))
+            )
             answer.add_done_callback(partial(answered, peer))
         for peer in sorted(round_.asked):
             self._rpc.tell(peer, "release", _encode(Release(round_.number, 0)))

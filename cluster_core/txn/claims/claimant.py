@@ -334,7 +334,8 @@ class Claimant:
         while servers:
             node, now = servers[0], within(0)
             is_urgent = now >= patience
-            until = min(now + (POLL_S_MIN if is_urgent else poll_s), deadline)
+            wait_s = (POLL_S_MIN if is_urgent else poll_s) + self._router.host.slack_s
+            until = min(now + wait_s, deadline)
             request = self._request(
                 node,
                 unsent.pop(node, Claim()),
@@ -363,7 +364,8 @@ class Claimant:
         return is_current
 
     async def _call(self, node: NodeId, request: ClaimRequest, deadline: float) -> Grant:
-        response_due = min(deadline, within(POLL_S_MAX + SILENCE_S))
+        poll_s = max(POLL_S_MAX, request.wait_ms / 1000)
+        response_due = min(deadline, within(poll_s + SILENCE_S + self._router.host.slack_s))
         grant = await self._router.rpc.call(node, ACQUIRE, request, response_due)
         if node in self._asked:
             self._asked[node] = True
@@ -395,9 +397,9 @@ class Claimant:
 
     async def _look_at_blockers(self, patience: float, deadline: float) -> tuple[list[int], bool]:
         """Return the blockers to pass, and True if it has given way. Raises Conflict."""
-        rpc, blockers = self._router.rpc, self.blockers
+        router, blockers = self._router, self.blockers
         due = min(deadline, max(patience, within(self._grace_s)))
-        statuses = await probe(rpc, [blocker.owner for blocker in blockers], due)
+        statuses = await probe(router, [blocker.owner for blocker in blockers], due)
         if within(0) >= deadline:
             raise self._timed_out()
         is_urgent = within(0) >= patience
@@ -410,7 +412,7 @@ class Claimant:
             raise self._timed_out()
         if passes or not any(status.blockers for status in statuses.values()):
             return passes, False
-        graph = await chase(rpc, statuses | {self.owner.number: self.status()}, due)
+        graph = await chase(router, statuses | {self.owner.number: self.status()}, due)
         if (cycle := cycle_to_break(self.owner, graph)) is None or self._has_ended:
             return [], False
         if cycle.is_kept:

@@ -221,7 +221,7 @@ class ClaimLeader:
                 before = within(0)
                 await asyncio.sleep(SWEEP_S)
                 old = [holder for holder in holders.values() if holder.since <= before]
-                alive = await probe(self._router.rpc, [holder.owner for holder in old], inf)
+                alive = await probe(self._router, [holder.owner for holder in old], inf)
                 for holder in old:
                     if (number := holder.owner.number) not in alive and holders.get(
                         number

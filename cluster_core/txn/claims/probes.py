@@ -20,7 +20,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner
 from cluster_core.replication.messaging.methods import Codec, Method
-from cluster_core.replication.messaging.rpc import Rpc
+from cluster_core.replication.router import Router
 from cluster_core.replication.waiters import concurrently
 
 __all__ = ["PROBE", "Cycle", "Status", "chase", "cycle_to_break", "probe"]
@@ -57,7 +57,7 @@ class Cycle(NamedTuple):
     """True if the contested claim is that of a statement that has responded."""
 
 
-async def probe(rpc: Rpc, owners: Iterable[ClaimOwner], deadline: float) -> dict[int, Status]:
+async def probe(router: Router, owners: Iterable[ClaimOwner], deadline: float) -> dict[int, Status]:
     """Return the statuses of ``owners``, without those that have ended or cannot be reached."""
     by_server: dict[NodeId, list[int]] = {}
     for owner in owners:
@@ -66,14 +66,15 @@ async def probe(rpc: Rpc, owners: Iterable[ClaimOwner], deadline: float) -> dict
 
     async def ask(server: NodeId, numbers: list[int]) -> None:
         with suppress(KotobaError):
-            found = await rpc.call(server, PROBE, numbers, min(deadline, within(SILENCE_S)))
-            statuses.update(found)
+            due = min(deadline, within(SILENCE_S + router.host.slack_s))
+            reported = await router.rpc.call(server, PROBE, numbers, due)
+            statuses.update(reported)
 
     await concurrently([ask(*pair) for pair in by_server.items()])
     return statuses
 
 
-async def chase(rpc: Rpc, known: Statuses, deadline: float) -> Statuses:
+async def chase(router: Router, known: Statuses, deadline: float) -> Statuses:
     """Return ``known``, and the statuses of all that those transactions wait for in turn."""
     statuses, asked, latest = dict(known), set(known), known
     while len(asked) < CHASED_MAX:
@@ -83,7 +84,7 @@ async def chase(rpc: Rpc, known: Statuses, deadline: float) -> Statuses:
         ):
             break
         asked.update(unknown)
-        latest = await probe(rpc, unknown.values(), deadline)
+        latest = await probe(router, unknown.values(), deadline)
         statuses.update(latest)
     return statuses
 

@@ -37,6 +37,7 @@ import cluster_core
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.coordinator.read.snapshot_delegation import Delegator
 from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.errors import Conflict
 from cluster_core.raft.messages import Message
@@ -44,13 +45,14 @@ from cluster_core.replication.messaging import rpc
 from tests.simulation.harness.network import NetworkFaults, SimTransport
 from tests.simulation.harness.world import World, play
 
-__all__ = ["WORKLOADS", "Costs", "Setup", "measure"]
+__all__ = ["WORKLOADS", "Clients", "Costs", "Meter", "Setup", "breakdown", "measure", "start"]
 
 COUNTED_METHODS: Final = {
     "rounds": (SnapshotRunner, "_ask"),
     "refusals": (SnapshotRunner, "_take_higher"),
+    "timeouts": (Delegator, "_give_up"),
 }
-"""Methods that are called once for each snapshot round, and once for each refused one."""
+"""Methods that are called once for each snapshot round, refused round and missed grant."""
 
 USERS: Final = 1_000
 """Each follows two others and owns one item."""
@@ -183,7 +185,7 @@ class Costs(NamedTuple):
     calls_by_function: dict[str, float]
 
 
-class _Meter:
+class Meter:
     """Counts events by name. Those of a breakdown are named ``(breakdown, item)``."""
 
     def __init__(self, world: World, patch: pytest.MonkeyPatch) -> None:
@@ -267,7 +269,7 @@ def _kinds_of(frames: list[tuple[str, str, int, bytes]]) -> Iterator[str]:
             yield f"kind {frame.kind}"
 
 
-class _Clients:
+class Clients:
     """Sends transactions, and records their latencies and conflicts."""
 
     def __init__(self, world: World) -> None:
@@ -321,7 +323,7 @@ async def _attempt(
     await opened.commit()
 
 
-async def _start(world: World, setup: Setup) -> None:
+async def start(world: World, setup: Setup) -> None:
     for node in world.nodes:
         node.clock.offset_ms = world.random.uniform(-setup.skew_ms, setup.skew_ms)
     world.start_all()
@@ -335,12 +337,12 @@ async def _start(world: World, setup: Setup) -> None:
 
 
 async def _measure(
-    world: World, setup: Setup, names: Sequence[str], meter: _Meter
+    world: World, setup: Setup, names: Sequence[str], meter: Meter
 ) -> dict[str, Costs]:
-    await _start(world, setup)
+    await start(world, setup)
     with meter.counting(with_calls=True) as idle:
         await asyncio.sleep(_IDLE_S)
-    clients, round_trip_s = _Clients(world), setup.latency_ms / 500
+    clients, round_trip_s = Clients(world), setup.latency_ms / 500
 
     async def drained(work: Awaitable[None]) -> float:
         """Run ``work`` and wait for a whole number of seconds in all, which is returned."""
@@ -375,13 +377,13 @@ async def _measure(
             refused=busy["refusals"] / (busy["rounds"] or 1),
             conflicts=clients.conflicts / setup.transactions,
             worst_round_trips=max(clients.latencies) / round_trip_s,
-            frames_by_kind=_breakdown(busy, "frame"),
-            calls_by_function=_breakdown(busy, "call"),
+            frames_by_kind=breakdown(busy, "frame"),
+            calls_by_function=breakdown(busy, "call"),
         )
     return measured
 
 
-def _breakdown(events: Counter[Any], name: str) -> dict[str, float]:
+def breakdown(events: Counter[Any], name: str) -> dict[str, float]:
     return {key[1]: mean for key, mean in events.most_common() if key[0] == name}
 
 
@@ -391,7 +393,7 @@ def measure(names: Sequence[str], setup: Setup) -> dict[str, Costs]:
 
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
-            measured.update(await _measure(world, setup, names, _Meter(world, patch)))
+            measured.update(await _measure(world, setup, names, Meter(world, patch)))
 
     latency = setup.latency_ms / 1000
     play(

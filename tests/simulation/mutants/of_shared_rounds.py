@@ -8,10 +8,13 @@ from typing import Any
 import pytest
 
 from cluster_core.common.types import NodeId
-from cluster_core.coordinator.read.snapshot_delegation import RemoteReaders
+from cluster_core.coordinator.read import snapshot_runner
+from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
 from cluster_core.coordinator.read.snapshot_runner import Outcome, SnapshotRunner
+from cluster_core.replication import host
 from cluster_core.scan.host import ReadPoint
+from tests.simulation.harness.overload import Overload, check_overload
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.shared_rounds import (
     TWO_IDLE_PARTITIONS,
@@ -109,6 +112,21 @@ def ignores_clocks_without_leading(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotRunner, "_may_follow_a_higher_snapshot", lambda *_: False)
 
 
+def takes_a_slow_runner_for_absent(patch: pytest.MonkeyPatch) -> None:
+    """A grant has a fixed timeout, after which a server runs its own rounds for a while."""
+    give_up = Delegator._give_up
+
+    def alone(self: Delegator, runner: NodeId) -> None:
+        give_up(self, runner)
+        self._avoided_until = dict.fromkeys(self._router.rpc.peers, self._avoided_until[runner])
+
+    patch.setattr(Delegator, "_give_up", alone)
+    patch.setattr(Delegator, "on_refused", lambda *_: None)
+    patch.setattr(Delegator, "on_round", lambda *_: None)
+    patch.setattr(snapshot_runner, "HOLD_ROUNDS", 0)
+    patch.setattr(host, "SLACK_TURNS", 0)
+
+
 def _mutant(broken: Any, rule: str, schedule: Any, message: str, nodes: int = 3) -> Mutant:
     return Mutant(
         broken=broken,
@@ -171,5 +189,16 @@ MUTANTS = [
         "a round without holds begins with some leader's clock at most at its timestamp",
         miss_a_higher_snapshot,
         "back in time",
+    ),
+    Mutant(
+        broken=takes_a_slow_runner_for_absent,
+        area="Clocks and reads",
+        rule="overload adds no messages",
+        scenario=lambda seed: check_overload(Overload(seed=seed)),
+        checker="overload",
+        message="overload adds messages",
+        first=1,
+        within=2,
+        quick=False,
     ),
 ]

@@ -223,7 +223,7 @@ async def serve(
 
     try:
         async with asyncio.timeout(request.timeout_ms / 1000):
-            async with asyncio.timeout(CATCH_UP_S):
+            async with asyncio.timeout(CATCH_UP_S + searches.router.host.slack_s):
                 content = await searches.by_id(request.index).at(point, BUILD_PATIENCE_S)
             chosen = [it for it in request.partitions if it in content.cursor.states]
             with content.rows.pinned(point.timestamp):

@@ -38,7 +38,6 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.scheduling.deadlines import part_way, within
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versioning.versions import CLAIMS, VALIDATION_ROUNDS
-from cluster_core.coordinator.read.read_points import ELSEWHERE_S
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -208,7 +207,7 @@ class WriteLocks:
         claim = (await self._build(store, Extent.LOCKS)).beyond(Claim())
         claimant = self._begin() if claim else None
         requests = claimant.requests_for(claim) if claimant else None
-        due = min(deadline, within(ELSEWHERE_S))
+        due = min(deadline, within(self._context.reads.elsewhere_s))
         try:
             await self._context.validation.validate(read_set, due, claims=requests)
         except KotobaError:

@@ -23,7 +23,7 @@ from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versioning.versions import OWNER_RECORDS, PAIR_LOOKUPS
 from cluster_core.coordinator.derived.column_cache import ColumnCache
-from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.reads.cached_owners import cached_owners
 from cluster_core.coordinator.statements.reads.cached_reads import track_log
@@ -121,7 +121,7 @@ class _SpeculativeGather(_StatementGather):
         try:
             if node == self.host.node_id:
                 return await asking
-            async with asyncio.timeout(ELSEWHERE_S):
+            async with asyncio.timeout(cast("Reads", self.host).elsewhere_s):
                 return await asking
         except (TimeoutError, OutcomeUnknown, NoLeader, HistoryCollected):
             raise ReadAgain(self.point.timestamp) from None

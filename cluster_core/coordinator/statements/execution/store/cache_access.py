@@ -130,7 +130,7 @@ class StoreCacheAccess(StoreReads):
             limit_s = min(COSTLY_PATIENCES * worth_s, self.cache_wait_s_max)
         expected_s = 0.0 if cache.latest is None else cache.backlog.expected_s(point)
         if expected_s <= SHORT_ADVANCE_SHARE * PATIENCE_S_MIN:
-            slow_s = max(slow_s, PATIENCE_S_MIN)
+            slow_s = max(slow_s, PATIENCE_S_MIN + self._context.router.host.slack_s)
         elif expected_s > max(limit_s, slow_s):
             return 0.0, 0.0
         return min(max(worth_s, slow_s - cache.advancing_s), left_s), min(limit_s, left_s)
