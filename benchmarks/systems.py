@@ -101,15 +101,12 @@ class Kotoba:
 
     name = "kotoba"
 
-    def __init__(
-        self, *, tls: bool = False, machines: int = 3, processes: int | None = None
-    ) -> None:
+    def __init__(self, *, tls: bool = False) -> None:
         self._certs = tempfile.TemporaryDirectory(prefix="kotoba-certs-") if tls else None
         folder = None if self._certs is None else Path(self._certs.name)
         if folder is not None:
             make_certificates(folder, [NodeSpec(f"node{n}", (HOST,)) for n in (1, 2, 3)])
-        options = {"replication_factor": min(machines, 3)}
-        self._cluster = LocalCluster(machines, options=options, certs=folder, processes=processes)
+        self._cluster = LocalCluster(3, certs=folder)
 
     def start(self) -> None:
         self._cluster.start()

@@ -18,7 +18,7 @@ from benchmarks.cypher.shop import sizes
 from benchmarks.transactions.targets import Target
 from benchmarks.transactions.workloads import WORKLOADS, Transaction, Workload, draw_parameters
 
-__all__ = ["Plan", "Results", "Sample", "run"]
+__all__ = ["Plan", "Results", "Sample", "measure", "run"]
 
 _CAUSAL: Final = {"kotoba.consistency": "read_your_writes"}
 
@@ -65,7 +65,7 @@ def run(plan: Plan, targets: Mapping[str, Target], say: Callable[[str], None]) -
             say(f"{number}/{len(plan.workloads)} {workload.name}: {stage}")
             seed = seeds.getrandbits(64)
             for name, target in targets.items():
-                sample = _measure(plan, workload, target, seed)
+                sample = measure(plan, workload, target, seed)
                 if turn:
                     row[name].append(sample)
     return results
@@ -73,10 +73,10 @@ def run(plan: Plan, targets: Mapping[str, Target], say: Callable[[str], None]) -
 
 def _run_briefly(plan: Plan, target: Target) -> None:
     for workload in plan.workloads:
-        _measure(replace(plan, seconds=0.5), workload, target, time.time_ns())
+        measure(replace(plan, seconds=0.5), workload, target, time.time_ns())
 
 
-def _measure(plan: Plan, workload: Workload, target: Target, seed: int) -> Sample:
+def measure(plan: Plan, workload: Workload, target: Target, seed: int) -> Sample:
     def counter() -> int:
         rows = target.database.execute(workload.counter, {}) if workload.counter else [[0]]
         return int(rows[0][0] or 0)

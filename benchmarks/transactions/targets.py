@@ -44,6 +44,7 @@ def kotoba(
     *,
     servers: int,
     partitions: int,
+    zones: int | None = None,
     bin_folder: Path | None = None,
     **settings: object,
 ) -> Iterator[Target]:
@@ -52,8 +53,10 @@ def kotoba(
     bolt_port = free_run(servers + 1)  # one more server may join
     database = Kotoba(folder, servers, None, bolt_port=bolt_port, **options)
     cluster = database.cluster
-    if bin_folder is not None:
-        for node in cluster.nodes.values():
+    for number, node in enumerate(cluster.nodes.values()):
+        if zones is not None:
+            node.command.append(f"--zone=zone{number * zones // servers}")
+        if bin_folder is not None:
             node.command[:1] = ["env", "-u", "PYTHONPATH", str(bin_folder.absolute() / "python")]
     with closing(database):
         database.load(tables)
