@@ -25,7 +25,8 @@ from benchmarks.command import say, start
 from benchmarks.cypher.kotoba import Kotoba
 from benchmarks.cypher.shop import generate
 from benchmarks.systems import DYING_WITH_US
-from benchmarks.transactions.run import Plan, measure
+from benchmarks.transactions.run import Plan, Sample
+from benchmarks.transactions.saturation import saturate
 from benchmarks.transactions.targets import Target, kotoba
 from benchmarks.transactions.workloads import WORKLOADS, Workload
 from benchmarks.usage import core_percent, cpu_s
@@ -42,7 +43,6 @@ class Round:
 
     commits: int
     failures: int
-    """The attempts that failed, whether or not the driver then succeeded."""
     cpu_ms: float
     busiest_ms: float
     snapshot_rounds: float
@@ -61,6 +61,12 @@ def _busy_loops(count: int) -> Iterator[None]:
         yield
 
 
+def _measure(plan: Plan, workload: Workload, target: Target, seed: int) -> Sample:
+    host, port = target.bolt_address.split(":")
+    servers = len(cast("Kotoba", target.database).cluster.nodes)
+    return saturate(plan, workload, [f"{host}:{int(port) + n}" for n in range(servers)], seed)
+
+
 def _round(plan: Plan, workload: Workload, target: Target, seed: int) -> Round:
     database = cast("Kotoba", target.database)
 
@@ -70,7 +76,7 @@ def _round(plan: Plan, workload: Workload, target: Target, seed: int) -> Round:
     rounds_before = snapshot_rounds()
     idle = core_percent(database.cluster, plan.seconds / 3)
     before, began = cpu_s(database.cluster), time.monotonic()
-    sample = measure(plan, workload, target, seed)
+    sample = _measure(plan, workload, target, seed)
     after, seconds = cpu_s(database.cluster), time.monotonic() - began
     commits = max(len(sample.latencies_ms), 1)
     used_ms = [
@@ -80,7 +86,7 @@ def _round(plan: Plan, workload: Workload, target: Target, seed: int) -> Round:
     for error in sample.errors[:3]:
         say(error)
     rounds = (snapshot_rounds() - rounds_before) / commits
-    return Round(commits, len(sample.errors) + sample.retries, sum(used_ms), max(used_ms), rounds)
+    return Round(commits, len(sample.errors), sum(used_ms), max(used_ms), rounds)
 
 
 def compare(
@@ -103,7 +109,7 @@ def compare(
             )
             targets[servers] = stack.enter_context(cluster)
             for workload in _WORKLOADS:  # every server plans the statements
-                measure(plan, workload, targets[servers], servers << 32)
+                _measure(plan, workload, targets[servers], servers << 32)
         stack.enter_context(_busy_loops(busy))
         for turn in range(plan.rounds):
             for number, workload in enumerate(_WORKLOADS):
@@ -115,7 +121,7 @@ def compare(
 
 
 def report(results: Results) -> str:
-    titles = "Workload", "Servers", "Commits", "Failed attempts", "Snapshot rounds"
+    titles = "Workload", "Servers", "Commits", "Failures", "Snapshot rounds"
     rows: list[Sequence[object]] = [(*titles, "CPU, ms", "Ratio", "Busiest server, ms", "Ratio")]
     rows.append(["---"] * len(rows[0]))
     for workload, by_servers in results.items():
