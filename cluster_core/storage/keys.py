@@ -44,10 +44,12 @@ Keys are built on the hot path, so these functions work on bytes only.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 from struct import Struct
 from typing import Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     ID_BYTES,
     META_GROUP,
@@ -143,6 +145,17 @@ def table_prefix(group: GroupId, table: bytes) -> bytes:
     return _GROUP(group) + table
 
 
+def in_partitions(partitions: Partitions, table: bytes, names: Iterable[Name]) -> list[bytes]:
+    """The :func:`table_prefix` in the partition of each name."""
+    prefixes, count, number_of = _prefixes(partitions, table), partitions.count, int.from_bytes
+    return [prefixes[number_of(name[:ID_BYTES]) % count] for name in names]
+
+
+@lru_cache(maxsize=2_048)
+def _prefixes(partitions: Partitions, table: bytes) -> list[bytes]:
+    return [table_prefix(group, table) for group in partitions.groups]
+
+
 def after(prefix: bytes) -> bytes:
     """The smallest key that is greater than every key with ``prefix``."""
     trimmed = prefix.rstrip(b"\xff")
@@ -199,6 +212,15 @@ def in_edge(group: GroupId, target: Name, label: str, source: Name, edge: Name) 
 def between(group: GroupId, source: Name, label: str, target: Name) -> bytes:
     """All edges with ``label`` from ``source`` to ``target``."""
     return out_prefix(group, source, label) + target[:ID_BYTES]
+
+
+def between_each(
+    partitions: Partitions, pairs: Iterable[tuple[EntityId, EntityId]], label: str
+) -> list[bytes]:
+    """Like :func:`between` for each source and target."""
+    prefixes, count, number_of = _prefixes(partitions, OUT), partitions.count, int.from_bytes
+    middle = label.encode() + LABEL_END
+    return [prefixes[number_of(near) % count] + near + middle + far for near, far in pairs]
 
 
 def split_adjacency(user_key: bytes) -> tuple[str, EntityId, EntityId]:

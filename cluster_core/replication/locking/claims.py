@@ -11,14 +11,15 @@ the keys of dictionaries, which unlike sets keep their order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.scheduling.time_slice import in_chunks
-from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
+from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, overlap, union
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.records import record_kind, record_labels
@@ -109,14 +110,18 @@ class Claim(msgspec.Struct, array_like=True):
             rest.predicates = [read for read in self.predicates if read not in held.predicates]
         return rest if rest.locks or rest.is_reservation else Claim()
 
-    def share(self, groups: Collection[GroupId]) -> Claim:
-        """Return the part for the leader of ``groups``."""
-        prefixes = {keys.group_prefix(group) for group in groups}
-        locks, writes, reads = (
-            {key: None for key in some if key[:2] in prefixes}
-            for some in (self.locks, self.writes, self.reads)
-        )
-        return msgspec.structs.replace(self, locks=locks, writes=writes, reads=reads)
+    def shares(self, leaders: Mapping[GroupId, NodeId]) -> dict[NodeId, Claim]:
+        """Return the part for each of ``leaders``, in the order of their names."""
+        nodes = sorted(set(leaders.values()))
+        found = {it: msgspec.structs.replace(self, locks={}, writes={}, reads={}) for it in nodes}
+        by_prefix = {keys.group_prefix(group): found[node] for group, node in leaders.items()}
+        for key in self.locks:
+            by_prefix[key[:2]].locks[key] = None
+        for key in self.writes:
+            by_prefix[key[:2]].writes[key] = None
+        for key in self.reads:
+            by_prefix[key[:2]].reads[key] = None
+        return found
 
     def conflicts_with(self, other: Claim) -> bool:
         return (
@@ -158,13 +163,13 @@ class Claim(msgspec.Struct, array_like=True):
             (self.locks, self.classes, None),
             (self.reads, self.predicates, self.usage),
         ):
-            by_group: dict[GroupId, list[bytes]] = {}
+            by_prefix = defaultdict[bytes, list[bytes]](list)
             for key in claimed:
-                by_group.setdefault(group_of_key(key), []).append(key)
+                by_prefix[key[:2]].append(key)
             for group in groups if claimed or predicates else ():
                 if predicates:
                     read_sets.append((group, ReadSet(since, [], [], predicates, usage)))
-                chunks = in_chunks(by_group.get(group, ()), KEYS_PER_READ_SET)
+                chunks = in_chunks(by_prefix.get(keys.group_prefix(group), ()), KEYS_PER_READ_SET)
                 read_sets += [(group, _read_set(since, chunk, [], usage)) for chunk in chunks]
         return read_sets
 

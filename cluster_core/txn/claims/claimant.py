@@ -384,14 +384,13 @@ class Claimant:
 
     def _route(self, claim: Claim) -> dict[NodeId, Claim]:
         """Return the share of each leader, in the order of asking. Raises NoLeader."""
-        led: dict[NodeId, list[GroupId]] = {}
+        leaders: dict[GroupId, NodeId] = {}
         for group in self._groups_of(claim):
             if (node := self._router.ready_leader(group)) is None:
                 raise NoLeader(f"no leader is known for {self._router.partitions.title_of(group)}")
-            led.setdefault(node, []).append(group)
-        for node, groups in led.items():
-            self._leaders |= dict.fromkeys(groups, node)
-        return {node: claim.share(led[node]) for node in sorted(led)}
+            leaders[group] = node
+        self._leaders |= leaders
+        return claim.shares(leaders)
 
     # Waiting.
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from math import inf
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -37,7 +38,8 @@ __all__ = ["ACQUIRE", "REVOKED", "ClaimLeader", "ClaimRequest", "Demotion", "Gra
 SWEEP_S: Final = 2.0
 """The interval at which holders are probed that nobody waits for. Their release may be lost."""
 
-_TABLES: Final = keys.ENTITY + keys.UNIQUE + keys.OUT + keys.IN
+_TABLES: Final = frozenset(keys.ENTITY + keys.UNIQUE + keys.OUT + keys.IN)
+_TABLE_OF: Final = itemgetter(keys.GROUP_BYTES)
 
 
 class ClaimRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -61,9 +63,9 @@ class ClaimRequest(msgspec.Struct, array_like=True, frozen=True):
     """A quorum must confirm that the server still leads."""
 
     def __post_init__(self) -> None:
-        if any(
-            len(key) < keys.ADJACENCY_PREFIX or key[2] not in _TABLES for key in self.claim.listed()
-        ):
+        listed = list(self.claim.listed())
+        is_short = listed and min(map(len, listed)) < keys.ADJACENCY_PREFIX
+        if is_short or not _TABLES.issuperset(map(_TABLE_OF, listed)):
             raise ValueError("a claim has a malformed key")
 
 

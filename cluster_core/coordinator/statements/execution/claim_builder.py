@@ -9,12 +9,14 @@ A transaction locks
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from itertools import islice
-from typing import Final
+from itertools import chain, groupby, islice
+from operator import add, attrgetter
+from typing import Final, cast
 
 from cluster_core.common.scheduling.time_slice import in_slices
+from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
@@ -23,7 +25,7 @@ from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.graph.indexes.definitions import value_key
-from cluster_core.graph.indexes.unique import unique_keys
+from cluster_core.graph.indexes.unique import keys_of_each
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
@@ -40,6 +42,8 @@ IMAGES_MAX: Final = 4 * CHANGES_MAX
 ELEMENTS_PER_TURN: Final = 400
 
 _KINDS: Final = (VERTEX, EDGE)
+_ID: Final = attrgetter("id")
+_TYPE: Final = attrgetter("type")
 
 
 class Extent(IntEnum):
@@ -64,7 +68,10 @@ class ClaimBuilder:
         self._covered = {False: (0, 0), True: (0, 0)}
         """The numbers of changed and of locked elements so far, without and with a reservation."""
 
-    async def build(self, extent: Extent) -> Claim:
+    async def build(self, extent: Extent, *, is_precaution: bool = False) -> Claim:
+        """A large precaution omits the adjacency lists that it writes, five keys for each
+        relationship. The commit is still checked against the reservations of others.
+        """
         if extent is Extent.DATABASE:
             everything = list(map(PredicateRead, _KINDS))
             return Claim(classes=everything, images=list(map(Image, _KINDS)), changed=None)
@@ -76,7 +83,8 @@ class ClaimBuilder:
         if reserves:
             self._reserve(claim, extent)
         if elements:
-            await self._add_changes(claim, elements, extent)
+            with_links = reserves and not (is_precaution and len(elements) > CHANGES_MAX)
+            await self._add_changes(claim, elements, extent, with_links=with_links)
         return claim
 
     def has_missed_search(self, claim: Claim) -> bool:
@@ -92,40 +100,49 @@ class ClaimBuilder:
         else:
             claim.predicates = _classes(tracker.labels())
 
-    async def _add_changes(self, claim: Claim, elements: list[Element], extent: Extent) -> None:
+    async def _add_changes(
+        self, claim: Claim, elements: list[Element], extent: Extent, *, with_links: bool
+    ) -> None:
         count = len(self.store.changes.touched) + len(self.store.changes.locked)
         lists_keys = count <= LOCKED_MAX
         names = self._tracker.searched_names() if count <= CHANGES_MAX else []
         claim.changed, images = self.store.changes.assigned, dict[Image, None]()
         async for some in in_slices(elements, ELEMENTS_PER_TURN):
-            for element in some:
-                is_stored = not is_new(element)
-                if is_stored and (element.deleted or type(element) is Relationship):
-                    claim.changed = None
-                if is_stored or not element.deleted:
-                    images.update(dict.fromkeys(_images_of(element, names)))
-                    if lists_keys:
-                        self._add_keys(claim, element, with_links=extent >= Extent.READS)
+            stored = [it for it in some if len(it.id) == ID_BYTES]
+            new = [it for it in some if len(it.id) != ID_BYTES and not it.deleted]
+            if any(it.deleted or type(it) is Relationship for it in stored):
+                claim.changed = None
+            for element in stored + new if names else _one_of_each_shape(stored + new):
+                images.update(dict.fromkeys(_images_of(element, names)))
+            if lists_keys:
+                self._add_locks(claim, stored, new)
+            if lists_keys and with_links:
+                gone = (it for it in stored if it.deleted)
+                links = (it for it in chain(gone, new) if type(it) is Relationship)
+                claim.writes.update(dict.fromkeys(chain.from_iterable(map(self._lists_of, links))))
         claim.images = list(images) if len(images) <= IMAGES_MAX else list(map(Image, _KINDS))
         if extent >= Extent.LABELS or not lists_keys:
-            stored = (image for image in claim.images if not image.is_new)
-            claim.classes = _classes([(image.kind, image.labels or ()) for image in stored])
+            changed = (image for image in claim.images if not image.is_new)
+            claim.classes = _classes([(image.kind, image.labels or ()) for image in changed])
 
-    def _add_keys(self, claim: Claim, element: Element, *, with_links: bool) -> None:
-        tracker, read = self._tracker, list[bytes]()
-        if not is_new(element):
-            placed_by = element.source if isinstance(element, Relationship) else element
-            claim.locks[keys.entity(self._group_of(placed_by.id), element.id)] = None
-        elif type(element) is Node and tracker.has_missed_key:
-            indexes = self._context.indexes.cache().maintained()[1]
-            taken = unique_keys(indexes, element.labels or (), element.properties or {})
-            read = tracker.unique_entries(sorted(taken))
-        if type(element) is Relationship and (element.deleted or is_new(element)):
-            if with_links:
-                claim.writes.update(dict.fromkeys(self._lists_of(element)))
-            if tracker.has_lists and not element.deleted:
-                read = [*self._lists_of(element), *self._opposite_of(element)]
-        claim.locks.update(dict.fromkeys(filter(tracker.has_read, read)))
+    def _add_locks(self, claim: Claim, stored: list[Element], new: list[Element]) -> None:
+        tracker, partitions, read = self._tracker, self._context.router.partitions, list[bytes]()
+        if stored:
+            placed_by = (it.source.id if type(it) is Relationship else it.id for it in stored)
+            entities = keys.in_partitions(partitions, keys.ENTITY, placed_by)
+            claim.locks.update(dict.fromkeys(map(add, entities, map(_ID, stored))))
+        if tracker.has_missed_key and (nodes := [it for it in new if type(it) is Node]):
+            taken = keys_of_each(self._context.indexes.cache().maintained()[1], nodes)
+            read += tracker.unique_entries(list(filter(None, chain.from_iterable(taken))))
+        if tracker.has_lists and (links := [it for it in new if type(it) is Relationship]):
+            if tracker.has_whole_lists:
+                read += chain.from_iterable(map(self._lists_of, links))
+            for label, alike in groupby(links, _TYPE):
+                pairs = [(it.source.id, it.target.id) for it in alike]
+                pairs = [it for it in pairs if len(it[0]) == ID_BYTES == len(it[1])]
+                opposite = [it[::-1] for it in pairs]  # which an undirected MERGE has read
+                read += keys.between_each(partitions, pairs + opposite, label)
+        claim.locks.update(dict.fromkeys(tracker.among_read(read)))
 
     def _lists_of(self, relationship: Relationship) -> Iterator[bytes]:
         """Yield the prefixes of the stored ends' adjacency lists that have ``relationship``."""
@@ -138,12 +155,15 @@ class ClaimBuilder:
                 if end is source and not is_new(target):
                     yield keys.between(group, source.id, label, target.id)
 
-    def _opposite_of(self, relationship: Relationship) -> Iterator[bytes]:
-        """An undirected ``MERGE`` also depends on the other direction."""
-        source, target = relationship.source, relationship.target
-        if not (is_new(source) or is_new(target)):
-            group = self._group_of(target.id)
-            yield keys.between(group, target.id, relationship.type, source.id)
+
+def _one_of_each_shape(elements: list[Element]) -> Iterable[Element]:
+    """Leave out the elements whose images, without values, equal those of another."""
+    return {
+        (len(it.id), it.labels, it.record and it.record.labels)
+        if type(it) is Node
+        else (len(it.id), cast("Relationship", it).type): it
+        for it in elements
+    }.values()
 
 
 def _after(elements: dict[bytes, Element], count: int) -> list[Element]:

@@ -157,14 +157,15 @@ class WriteLocks:
         changes, reserving = store.changes, self._context.claimants.reserving
         has_reserved = self._activity.number in reserving
         may_reserve = bool(changes.touched) and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
-        reserves = (
+        must_reserve = (
             changes.has_read_locks
             or (bool(changes.touched) and is_contended)
             or (self.failures > 0 and has_reserved)
-            or (may_reserve and _is_large(store))
         )
+        reserves = must_reserve or (may_reserve and _is_large(store))
         changes.has_read_locks = False
-        claim = await self._build(store, Extent.READS if reserves else Extent.LOCKS)
+        extent = Extent.READS if reserves else Extent.LOCKS
+        claim = await self._builder_of(store).build(extent, is_precaution=not must_reserve)
         if may_reserve and not reserves and self._builder_of(store).has_missed_search(claim):
             claim.add(await self._build(store, Extent.READS))
         return await self._claim(store, claim, deadline)

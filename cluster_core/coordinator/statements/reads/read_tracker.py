@@ -18,6 +18,7 @@ import msgspec
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     ID_BYTES,
+    EntityId,
     GroupId,
     Name,
     Partition,
@@ -69,26 +70,28 @@ class TrackedReads(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Keys:
-    """A set of keys, by the prefix of their group."""
+    """An ordered set of keys."""
 
     def __init__(self) -> None:
-        self.by_group: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
-        self.count = 0
+        self.listed: dict[bytes, None] = {}
         self.label_sets: set[tuple[str, ...]] = set()
         """Those of the entities that the keys stand for."""
         self.unknown = 0
         """The point reads that :attr:`label_sets` does not cover, such as those that missed."""
 
-    def add(self, added: Iterable[bytes]) -> None:
-        by_group, count = self.by_group, 0
-        for key in added:
-            if key not in (known := by_group[key[:2]]):
-                known[key] = None
-                count += 1
-        self.count += count
+    @property
+    def count(self) -> int:
+        return len(self.listed)
 
-    def listed(self) -> list[bytes]:
-        return list(chain.from_iterable(self.by_group.values()))
+    def add(self, added: Iterable[bytes]) -> None:
+        self.listed.update(dict.fromkeys(added))
+
+    def by_group(self) -> dict[bytes, list[bytes]]:
+        """Return the keys by the prefix of their group."""
+        found = defaultdict[bytes, list[bytes]](list)
+        for key in self.listed:
+            found[key[:2]].append(key)
+        return found
 
 
 class ReadTracker:
@@ -103,6 +106,8 @@ class ReadTracker:
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
         self._deferred: list[Callable[[int], None]] = []
         self.has_missed_key = False
+        self.has_whole_lists = False
+        """False if the only adjacency entries that were read are those between given vertices."""
         self.usage: NodeUsage | None = NO_USAGE
         """The labels and properties of nodes that the transaction's statements read."""
 
@@ -121,12 +126,12 @@ class ReadTracker:
 
     def listed(self) -> Iterator[bytes]:
         """Yield the keys and adjacency prefixes that were read."""
-        return chain(*(read.listed() for read in (*self._entries.values(), self._lists)))
+        return chain(*(read.listed for read in (*self._entries.values(), self._lists)))
 
-    def has_read(self, key: bytes) -> bool:
-        """Return True if a unique key's entry or an adjacency prefix is listed."""
-        read = self._entries[VERTEX] if key[2:3] == keys.UNIQUE else self._lists
-        return key in read.by_group.get(key[:2], ())
+    def among_read(self, wanted: list[bytes]) -> list[bytes]:
+        """Return those entries of unique keys, and those adjacency prefixes, that are listed."""
+        entries, lists = self._entries[VERTEX].listed, self._lists.listed
+        return [key for key in wanted if key in lists or key in entries]
 
     def searches(self) -> list[PredicateRead]:
         """Return the predicate reads so far, without those that are deferred."""
@@ -186,9 +191,8 @@ class ReadTracker:
 
     def unique_entries(self, wanted: Sequence[UniqueKey]) -> list[bytes]:
         """Return the user key of each unique key's entry."""
-        prefixes = _prefixes(keys.UNIQUE, self._partitions)
-        homes = self._partitions.of_each(map(lock_of, wanted))
-        return list(map(add, map(prefixes.__getitem__, homes), wanted))
+        prefixes = keys.in_partitions(self._partitions, keys.UNIQUE, map(lock_of, wanted))
+        return list(map(add, prefixes, wanted))
 
     def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
         """Record lookups that found their owners, which the caller reads from ``homes``.
@@ -210,14 +214,14 @@ class ReadTracker:
     def edges_of(
         self, vertices: Iterable[Name], direction: Direction, labels: tuple[str, ...] | None
     ) -> None:
+        self.has_whole_lists = True
         prefixes = [keys.in_prefix] * (direction != "out") + [keys.out_prefix] * (direction != "in")
         for label in (None,) if labels is None else labels:
             for prefix in prefixes:
                 self._list(label, (prefix(self._group(one), one, label) for one in vertices))
 
-    def edges_between(self, pairs: Iterable[tuple[Name, Name]], label: str) -> None:
-        group = self._group
-        self._list(label, (keys.between(group(near), near, label, far) for near, far in pairs))
+    def edges_between(self, pairs: Iterable[tuple[EntityId, EntityId]], label: str) -> None:
+        self._list(label, keys.between_each(self._partitions, pairs, label))
 
     def _list(self, label: str | None, prefixes: Iterable[bytes]) -> None:
         if self._covers_all(EDGE) or (EDGE, (label,), ()) in self._predicates:
@@ -251,7 +255,7 @@ class ReadTracker:
         entries = self._entries[kind]
         if not entries.unknown:
             self._entries[kind] = _Keys()
-            self._entries[kind].add([key for key in entries.listed() if not keys.is_entity(key)])
+            self._entries[kind].add([key for key in entries.listed if not keys.is_entity(key)])
             for labels in sorted(entries.label_sets):
                 self.search(kind, labels, None)
 
@@ -273,8 +277,9 @@ class ReadTracker:
     def exported(self, listed_max: int) -> TrackedReads:
         """Return the reads for :meth:`merge`, with at most ``listed_max`` keys of each kind."""
         predicates = self._bounded(listed_max)
-        vertices, edges = (self._entries[kind].listed() for kind in (VERTEX, EDGE))
-        return TrackedReads(predicates, vertices, edges, self._lists.listed(), [*self._list_labels])
+        vertices, edges = ([*self._entries[kind].listed] for kind in (VERTEX, EDGE))
+        lists = [*self._lists.listed]
+        return TrackedReads(predicates, vertices, edges, lists, [*self._list_labels])
 
     def merge(self, reads: TrackedReads) -> None:
         """Record what another server has read for this transaction."""
@@ -285,6 +290,7 @@ class ReadTracker:
             self._entries[kind].unknown += len(user_keys)
             self._enter(kind, user_keys)
         if not self._covers_all(EDGE):
+            self.has_whole_lists |= bool(reads.lists)
             self._list_labels |= dict.fromkeys(reads.list_labels)
             self._lists.add(reads.lists)
             if self._lists.count > TRACKED_MAX:
@@ -323,9 +329,9 @@ class ReadTracker:
             return found[partition]
 
         for entries in self._entries.values():
-            for group, user_keys in entries.by_group.items():
+            for group, user_keys in entries.by_group().items():
                 of(_partition_in(group)).entries.extend(user_keys)
-        for group, prefixes in self._lists.by_group.items():
+        for group, prefixes in self._lists.by_group().items():
             of(_partition_in(group)).lists.extend(prefixes)
         if predicates:
             only_predicates = ReadSet(since, [], [], predicates, usage)
