@@ -67,6 +67,7 @@ __all__ = [
     "IndexUse",
     "Links",
     "Of",
+    "PlainMaps",
     "Reads",
     "Schema",
     "Search",
@@ -271,6 +272,15 @@ class Reads(Protocol):
         """
         ...
 
+    async def key_owners(
+        self, labels: tuple[str, ...], names: tuple[str, ...], columns: Sequence[Sequence[Value]]
+    ) -> list[Node | None] | None:
+        """Like :meth:`seek`, for a column of short values for each name. Nodes may be unloaded.
+
+        Returns None unless a unique index serves the lookup, and each row has at most one node.
+        """
+        ...
+
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
         """Look up elements by their CIDs."""
         ...
@@ -384,6 +394,10 @@ class CacheAccess(Protocol):
         ...
 
 
+PlainMaps = list[dict[str, Value]]
+"""Properties whose values are all short (``property_values.py``)."""
+
+
 class Writes(Protocol):
     """Buffered writes. Values must be storable; None removes or omits a property.
 
@@ -405,6 +419,22 @@ class Writes(Protocol):
 
         Returns True if the whole record was validated, which takes as long as it is large.
         """
+        ...
+
+    def create_nodes(self, labels: Iterable[str], maps: PlainMaps) -> list[Element] | None:
+        """Like :meth:`create_node` for each map. Returns None, without a write, if it cannot."""
+        ...
+
+    def create_relationships(
+        self, type: str, sources: list[Node], targets: list[Node], maps: PlainMaps
+    ) -> list[Element] | None:
+        """Like :meth:`create_nodes`."""
+        ...
+
+    def set_all_properties(
+        self, elements: list[Element], maps: PlainMaps, *, replace: bool
+    ) -> bool:
+        """Like :meth:`set_properties` for each loaded element in turn, unless it returns False."""
         ...
 
     def count_ignored(self, properties: Mapping[str, Value]) -> None:

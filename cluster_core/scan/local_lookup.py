@@ -31,13 +31,15 @@ from cluster_core.scan.tasks import (
     as_weight,
 )
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import versions
+from cluster_core.storage.mvcc import read_each, versions
 
 __all__ = ["history", "is_dropped", "load", "locate", "owners"]
 
 _BURST: Final = 64
 """Lookups between checks of the time slice."""
 _BULK_MIN: Final = 8
+UNCACHED_MIN: Final = 256
+"""So many lookups bypass the record cache. A batch would only displace what small reads need."""
 
 
 async def load(task: LoadTask, work: TaskContext) -> LoadResult:
@@ -87,7 +89,9 @@ async def _load_leading(task: LoadTask, work: TaskContext, result: LoadResult) -
     size = 0
     for begin in range(0, len(task.names), _BURST):
         names = task.names[begin : begin + _BURST]
-        live = work.read_live(task.partitions[begin : begin + _BURST], names, task.kind)
+        is_cached = len(task.names) < UNCACHED_MIN or not begin  # the first may find large records
+        homes = task.partitions[begin : begin + _BURST]
+        live = work.read_live(homes, names, task.kind, is_cached=is_cached)
         weight = sum([len(it.record) for it in live])
         if size + weight >= work.budget.bytes:
             break
@@ -123,9 +127,14 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
     result, groups = LoadResult(0), list(map(group_of, task.partitions))
     for begin in range(0, len(task.keys), PAUSE_AFTER):
         some = slice(begin, begin + PAUSE_AFTER)
-        found = work.host.record_cache.owners(groups[some], task.keys[some], work.timestamp)
-        result.digests += [owner or None for owner in found]
-        await work.spend(len(found))
+        if len(task.keys) < UNCACHED_MIN:
+            found = work.host.record_cache.owners(groups[some], task.keys[some], work.timestamp)
+            result.digests += [owner or None for owner in found]
+        else:
+            entries = list(map(keys.unique, groups[some], task.keys[some]))
+            versions_of = read_each(work.engine, entries, work.timestamp)
+            result.digests += [(it and it[1]) or None for it in versions_of]
+        await work.spend(len(groups[some]))
     # A state only moves forward, so an index that is still maintained now was so all along.
     for group, index in product(dict.fromkeys(groups), indexes_of(task.keys)):
         if is_dropped(work.engine, group, index):

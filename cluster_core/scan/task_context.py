@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import compress
+from itertools import compress, repeat
 from operator import itemgetter
 from struct import Struct
 from typing import Final
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
+from cluster_core.common.types import ID_BYTES, EntityId, Name, Timestamp, group_of, id_of
 from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.model.records import (
     VERTEX,
@@ -28,7 +28,7 @@ from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.dead_spans import SkippingScan
-from cluster_core.storage.mvcc import last_value
+from cluster_core.storage.mvcc import last_value, read_each
 
 __all__ = ["PAUSE_AFTER", "Hold", "RecordFilter", "TaskContext", "weight_of"]
 
@@ -177,16 +177,22 @@ class TaskContext:
             return None
         return Stored(id_of(name), *found)
 
-    def read_live(self, partitions: list[int], names: list[Name], kind: int) -> list[Stored]:
+    def read_live(
+        self, partitions: list[int], names: list[Name], kind: int, *, is_cached: bool = True
+    ) -> list[Stored]:
         """Read leading names as :meth:`read_settled` does, while that takes no further check.
 
         It stops at an entity that is absent, large or of another kind, or that may need a wait.
         """
         if kind != VERTEX and any(map(self.host.detaching, set(partitions))):
             return []
-        record, timestamp, live = self.host.record_cache.record, self.timestamp, list[Stored]()
-        for group, name in zip(map(group_of, partitions), names, strict=True):
-            found = record(group, name, timestamp)
+        groups, live = map(group_of, partitions), list[Stored]()
+        versions: Iterable[tuple[Timestamp, bytes] | None]
+        if is_cached:
+            versions = map(self.host.record_cache.record, groups, names, repeat(self.timestamp))
+        else:
+            versions = read_each(self.engine, list(map(keys.entity, groups, names)), self.timestamp)
+        for name, found in zip(names, versions, strict=True):
             if not found or not 0 < len(found[1]) < _PAIR_BYTES or record_kind(found[1]) != kind:
                 break
             if len(name) != ID_BYTES and not is_named(name, found[1]):

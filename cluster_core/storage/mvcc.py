@@ -32,6 +32,7 @@ __all__ = [
     "newest",
     "newest_each",
     "read_at",
+    "read_each",
     "scan_at",
     "scan_newest",
     "versions",
@@ -76,6 +77,17 @@ def newest_each(engine: Engine, user_keys: list[bytes]) -> dict[bytes, tuple[Tim
     """The result of :func:`newest` for each key that has one, in one call to the engine."""
     pairs = engine.firsts(user_keys, b"") if user_keys else ()
     return {key[:-8]: (TIMESTAMP_MAX - _unpack_from(key, -8)[0], value) for key, value in pairs}
+
+
+def read_each(
+    engine: Engine, user_keys: list[bytes], timestamp: Timestamp
+) -> list[tuple[Timestamp, bytes] | None]:
+    """The result of :func:`read_at` for each key. Ascending seeks are a quarter faster."""
+    found = list(map(newest_each(engine, sorted(user_keys)).get, user_keys))
+    return [
+        it if it is None or it[0] <= timestamp else read_at(engine, user_key, timestamp)
+        for it, user_key in zip(found, user_keys, strict=True)
+    ]
 
 
 def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP_MAX) -> bytes:

@@ -5,14 +5,15 @@ wrote. Running a subquery clause by clause instead, each clause for all rows in 
 exchanges steps of *different* clauses. The result is the same if those commute, which holds if no
 clause writes what another reads or writes. A :class:`Footprint` over-approximates both.
 
-A subquery that aggregates, sorts or limits runs row by row. A ``SET`` whose values do not read the
-graph evaluates them for the whole batch first.
+A subquery that aggregates, sorts or limits runs row by row. The same analysis tells whether the
+items of one ``SET`` or ``MERGE`` may run from columns (``runtime/operators/column_writes.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final, Literal, TypeAlias
 
 from cluster_core.cypher.binder import bound_tree
@@ -27,8 +28,10 @@ from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties,
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.values import Kind
 
-__all__ = ["Dependencies", "Footprint"]
+__all__ = ["Dependencies", "Footprint", "Independence"]
 
+Independence: TypeAlias = Literal["always", "if the subjects differ"]
+"""When the rows of a ``SET`` cannot affect each other, except by the order of one item's writes."""
 _Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
 _Resource: TypeAlias = tuple[_Aspect, str | None]
 """None stands for every name. A "type" is the set of the relationships of that type."""
@@ -151,6 +154,50 @@ class Dependencies:
         """Return False only if no write can change the result of ``value``."""
         return self._of_values([value]) != Footprint()
 
+    def independence(self, changes: Sequence[Change]) -> Independence | None:
+        """Return the condition under which each change may run for all rows at once."""
+        if len(changes) > _CLAUSES_MAX or not all(isinstance(it.subject, Slot) for it in changes):
+            return None
+        whole, overwrites = Footprint(), False
+        for footprint in map(self._of_change, changes):
+            overwrites |= whole.overwrites(footprint)
+            whole.add(footprint)
+        if not (overwrites or whole.is_seen_by(whole)):
+            return "always"
+        has_one_subject = all(it.subject == changes[0].subject for it in changes)
+        is_local = has_one_subject and not whole.is_seen_by(self._beyond_subject(changes))
+        return "if the subjects differ" if is_local else None
+
+    def may_create_first(self, merge: bound_tree.Merge) -> bool:
+        """Return True if a keyed ``MERGE`` may create the elements of all rows before it sets."""
+        changes, create = [*merge.on_create, *merge.on_match], merge.create
+        if len(create.elements) > 1 or create.paths:
+            return False
+        if any(it.subject != Slot(create.elements[0].slot) for it in changes):
+            return False
+        sets = Footprint().add(*map(self._of_change, changes))
+        if sets.is_seen_by(self._of_graph(merge.graph)):
+            return False
+        return not sets.add(self._of_write(create)).is_seen_by(self._beyond_subject(changes))
+
+    def _beyond_subject(self, changes: Iterable[Change]) -> Footprint:
+        """Return the footprint of ``changes`` without their reads of their subject's properties."""
+
+        def blanked(subject: Expression, part: Expression) -> Expression:
+            if isinstance(part, tree.Property) and part.subject == subject:
+                return tree.Constant(None)
+            return part.rebuilt(partial(blanked, subject))
+
+        found = Footprint()
+        for change in changes:
+            if not isinstance(change, SetLabels) and change.value is not None:
+                found.add(
+                    self._of_change(replace(change, value=blanked(change.subject, change.value)))
+                )
+            else:
+                found.add(self._of_change(change))
+        return found
+
     def is_keyed(self, merge: bound_tree.Merge) -> bool:
         """Return True if only rows with equal values and ends affect each other.
 
@@ -221,6 +268,8 @@ class Dependencies:
         match clause:
             case bound_tree.Match():
                 return self._of_graph(clause.graph)
+            case bound_tree.Update():  # it orders its rows itself, whatever its subqueries read
+                return replace(self._of_write(clause), is_serial=False)
             case (
                 bound_tree.Unwind()
                 | bound_tree.Filter()
@@ -228,7 +277,7 @@ class Dependencies:
                     aggregates=[], distinct=False, order=[], skip=None, limit=None
                 )
             ):
-                return self._of_values(expressions_of(clause))
+                return replace(self._of_values(expressions_of(clause)), is_serial=False)
             case bound_tree.Foreach():
                 return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
             case bound_tree.CallSubquery(query) if query.writes:
@@ -256,8 +305,8 @@ class Dependencies:
             case bound_tree.Update(changes):
                 return Footprint().add(*map(self._of_change, changes))
             case bound_tree.Merge(graph, create, on_create, on_match):
-                actions = self._of_clauses([create, bound_tree.Update(on_create + on_match)])
-                return actions.add(self._of_graph(graph))
+                actions = map(self._of_change, on_create + on_match)
+                return self._of_write(create).add(*actions, self._of_graph(graph))
             case bound_tree.Delete(targets) if all(isinstance(it, Slot) for it in targets):
                 return Footprint(writes=set(_EVERYTHING))
         return Footprint(set(_EVERYTHING), set(_EVERYTHING), is_serial=True)

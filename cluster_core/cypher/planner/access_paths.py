@@ -83,6 +83,10 @@ class Find(NamedTuple):
         return list(dict.fromkeys(used)) if self.disjunction is None else [self.disjunction]
 
     @property
+    def is_by_equalities(self) -> bool:
+        return all(it.operator == "eq" and it.bound_of is None for it in self.compared)
+
+    @property
     def searches_by_row(self) -> bool:
         """True if the store's index is searched by a value of the input row."""
         indexed = self.by_index.properties if self.by_index else ()

@@ -347,8 +347,12 @@ class GraphPlanner:
             self._drop(list(facts.labels.values()))
         else:
             name = noun + self._name(find)
-            builder.add(name, self._details(find), self._access(find), binds=[slot])
+            access = self._access(find)
             self.pushed = self.pushed if find.how == "scan" else None
+            if builder.statement.writes and access.func is scans.Seek and find.is_by_equalities:
+                self.pushed = builder.statement.slot(), {it.condition for it in find.compared}
+                access = partial(access, exact=self.pushed[0])
+            builder.add(name, self._details(find), access, binds=[slot])
             self._drop([] if find.link else list(facts.labels.values()))
         if slot == self.leader and not self.supply.is_stable:
             self._segments(slot)

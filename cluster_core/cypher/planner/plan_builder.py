@@ -144,6 +144,8 @@ class PlanBuilder:
     """The subplans of the operator that is added next."""
     order_slot: int | None = None
     """The tag of the :class:`BatchedSubplan` that this pipeline belongs to."""
+    gets_batches: bool = True
+    """False in a subplan that runs for one input row at a time."""
     feeds_writes: bool = False
     """The rows may reach a write, where the last one wins, so patterns keep their order."""
     tag: int | None = None
@@ -177,6 +179,7 @@ class PlanBuilder:
         """Start a subplan of the next operator; with ``batched``, a :class:`BatchedSubplan`."""
         builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
         builder.order_slot = self.statement.slot() if batched else None
+        builder.gets_batches = self.gets_batches and batched
         builder.outer_row_orders = self.row_orders
         self.inner.append(builder.operators)
         return builder

@@ -19,14 +19,13 @@ from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.logical.write_order import write_groups
-from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
     Call,
     Constant,
     Expression,
     ListOf,
     MapOf,
-    Slot,
 )
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
@@ -47,7 +46,7 @@ from cluster_core.cypher.planner.subplans import sharing_key, subplan_of, subpla
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.fragments import Scatter
 from cluster_core.cypher.runtime.expressions import evaluators
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators import calls, rows, updates
 from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
@@ -253,10 +252,14 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
         case bound_tree.Create():
             made = [element.slot for element in clause.elements]
             stage = partial(updates.Write, _creation(clause, builder, merging=False))
-            builder.add("Create", ", ".join(map(formatter.name, made)), stage, binds=made)
+            note = _by_columns(not any(it.dynamic for it in clause.elements), builder)
+            builder.add("Create", ", ".join(map(formatter.name, made)) + note, stage, binds=made)
         case bound_tree.Update():
             details = formatter.all_of(change.subject for change in clause.changes)
-            builder.add("Set", details, partial(updates.Write, _settings(clause.changes, builder)))
+            settings = _settings(clause.changes, builder)
+            assigns = not all(isinstance(it, SetLabels) for it in clause.changes)
+            details += _by_columns(assigns and settings.independence is not None, builder)
+            builder.add("Set", details, partial(updates.Write, settings))
         case bound_tree.Delete():
             targets = [evaluator_of(target, builder) for target in clause.targets]
             name, details = (
@@ -344,20 +347,14 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
         subject = evaluator_of(change.subject, builder)
         settings.append(updates.Setting(change, subject, key_evaluator, value_evaluator))
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
+    independence = builder.statement.dependencies.independence(changes)
     groups = updates.grouped(settings)
-    is_columnar = (
-        len(groups) == 1
-        and len(settings) <= _SHORT_MAP_KEYS
-        and all(_is_columnar(it, builder) for it in settings)
-    )
-    return updates.Settings(groups, sorted(slots), is_columnar, builder.row_orders)
+    return updates.Settings(groups, sorted(slots), independence, builder.row_orders)
 
 
-def _is_columnar(setting: updates.Setting, builder: PlanBuilder) -> bool:
-    match setting:
-        case SetProperty(subject=Slot(), value=value), _, str(), Plain(makes=False):
-            return not builder.statement.dependencies.reads_graph(value)
-    return False
+def _by_columns(qualifies: bool, builder: PlanBuilder) -> str:
+    """Return the note for ``EXPLAIN`` on a write that may run from columns."""
+    return " BY COLUMNS" if qualifies and builder.rows > 1 and builder.gets_batches else ""
 
 
 def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:
@@ -373,15 +370,19 @@ def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:
         _settings(merge.on_match, builder),
     )
     stage: partial[Any] = partial(Merge, *common)
-    if statement.dependencies.is_keyed(merge):
+    is_keyed = statement.dependencies.is_keyed(merge)
+    by_columns = is_keyed and statement.dependencies.may_create_first(merge)
+    if is_keyed:
         maps = (it.properties for it in merge.create.elements)
         names = [tuple(it.keys) if isinstance(it, MapOf) else () for it in maps]
         ends = [end for link in merge.graph.links for end in (link.left, link.right)]
         bound = [end for end in ends if end not in merge.graph.declares]
         is_undirected = any(link.direction == "both" for link in merge.graph.links)
-        stage = partial(KeyedMerge, *common, names, bound, is_undirected, statement.slot())
+        tag = statement.slot()
+        stage = partial(KeyedMerge, *common, names, bound, is_undirected, tag, by_columns)
     made = [element.slot for element in merge.create.elements]
-    builder.add("Merge", ", ".join(map(statement.formatter.name, made)), stage, binds=made)
+    details = ", ".join(map(statement.formatter.name, made)) + _by_columns(by_columns, builder)
+    builder.add("Merge", details, stage, binds=made)
 
 
 def _writing(

@@ -50,6 +50,7 @@ UNPAUSED_MAX: Final = 400_000
 """Work limit of one expression on one row, which cannot yield."""
 _UNPAUSED_VALUES: Final = 6
 """The same limit in values of the largest size. The higher of the two applies."""
+_MEASURED_TOGETHER_MIN: Final = 32
 BULKY: Final = frozenset((list, dict, str, bytes, Path))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
@@ -111,6 +112,8 @@ class ExecutionContext:
     """The piece of a fragment that is running."""
     has_unstable_page = False
     """The rows of a page were too many to put into a stable order."""
+    is_prefetching = False
+    """Lookups must leave their results in the store's cache."""
     value_lookups = 0
     """The number of lookups in value indexes of the column cache."""
     store_cost = 0.0
@@ -318,6 +321,12 @@ class ExecutionContext:
         unloaded = [it for it in values if isinstance(it, Element) and it.properties is None]
         if unloaded:
             await self.store.load(unloaded)
+        if len(unloaded) >= _MEASURED_TOGETHER_MIN and all(it.is_retained for it in unloaded):
+            distinct = {id(it): it for it in unloaded}.values()
+            if size := self.held_all(distinct):
+                self.take(kept=size - (ITEM_BYTES + _ELEMENT_BYTES) * len(distinct))
+                for element in distinct:
+                    element.is_retained = False
         for element in unloaded:
             if element.is_retained:
                 element.is_retained = False

@@ -471,12 +471,12 @@ async def _profiled(
 async def prefetch(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None:
     """Run ``pipeline`` and discard its output, so that the store caches its reads."""
     if pipeline and len(rows) > 1:
-        profile, run.profile = run.profile, None
+        profile, run.profile, run.is_prefetching = run.profile, None, True
         with suppress(CypherError):  # raised again when the failing row really runs
             async with aclosing(flow(pipeline, run, [row.copy() for row in rows])) as batches:
                 async for _ in batches:
                     pass
-        run.profile = profile
+        run.profile, run.is_prefetching = profile, False
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ from cluster_core.graph.evaluation.parts import Change, ChangeKey, WriteSet, bet
 from cluster_core.graph.indexes.definitions import PRESENT, Indexes, entry_changes, entry_keys
 from cluster_core.graph.indexes.unique import (
     NO_UNIQUE_INDEXES,
+    KeyMemo,
     UniqueIndexes,
     UniqueKey,
     edge_owner,
@@ -52,6 +53,7 @@ BYTES_PER_ENTITY: Final = 2_048
 """A record takes the room of one more entity for each so many bytes."""
 
 _TOMBSTONE: Final = b""
+_TABLES: Final = (keys.ENTITY, keys.OUT, keys.IN)
 
 _DIGEST: Final = attrgetter("digest")
 _KEY: Final = attrgetter("key")
@@ -66,7 +68,9 @@ class _Open(msgspec.Struct):
     write_set: WriteSet
     group: GroupId
     entities: bytes
-    """The prefix of ENTITY keys."""
+    outs: bytes
+    ins: bytes
+    """The prefixes of ENTITY, OUT and IN keys."""
     room: int
     labelled: dict[tuple[int, tuple[str, ...]], list[bytes] | None] = {}
     """By kind and labels, the prefixes of the label entries; None if a property is indexed too."""
@@ -98,6 +102,7 @@ class WriteSetBuilder:
         edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         *,
         has_live_ends: bool = False,
+        key_memo: KeyMemo | None = None,
     ) -> None:
         self.write_sets: Final[list[tuple[Partition, WriteSet]]] = []
         """Complete once :meth:`finish` is exhausted."""
@@ -107,6 +112,7 @@ class WriteSetBuilder:
         self._edge_indexes = edge_indexes
         self._ends_of = attrgetter("live" if has_live_ends else "unchanged")
         self._partitions = partitions
+        self._key_memo = key_memo
         self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
         self._created: set[bytes] = set()
@@ -117,7 +123,7 @@ class WriteSetBuilder:
     def create_vertices(self, vertices: Sequence[Vertex], records: Sequence[bytes]) -> None:
         """Raises NameTaken, or AlreadyExists if two vertices take the same unique key."""
         homes = self._partitions.of_each(map(_DIGEST, vertices))
-        taken = keys_of_each(self._unique_indexes, vertices)
+        taken = keys_of_each(self._unique_indexes, vertices, self._key_memo)
         for vertex, record, home, unique in zip(vertices, records, homes, taken, strict=True):
             digest, labels = vertex.digest, vertex.labels
             into = self._create(home, VERTEX, vertex, labels, record).write_set
@@ -129,28 +135,28 @@ class WriteSetBuilder:
     def create_edges(self, edges: Sequence[Edge], records: Sequence[bytes]) -> None:
         """Raises NameTaken, or AlreadyExists if two edges take the same unique key."""
         homes = self._partitions.of_each(chain(map(_SOURCE, edges), map(_TARGET, edges)))
-        for edge, record, home, far in zip(
-            edges, records, homes, homes[len(edges) :], strict=False
-        ):
+        created, ends_of, fars = self._created, self._ends_of, homes[len(edges) :]
+        for edge, record, home, far in zip(edges, records, homes, fars, strict=False):
             label, name = edge.label, edge.digest[:ID_BYTES]
             source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
+            middle = label.encode() + keys.LABEL_END
             opened = self._create(home, EDGE, edge, labels := (label,), record)
             into = opened.write_set
             into.changes.append(Change("create_edge", edge.digest, edge.version, labels))
-            into.writes.append((keys.out_edge(opened.group, source, label, target, name), PRESENT))
+            into.writes.append((opened.outs + source + middle + target + name, PRESENT))
             into.shared_locks.extend(
                 (source, target, between_lock(label, edge.source, edge.target))
             )
-            if (key := opened.entities + source) not in self._created:
-                self._ends_of(into).append(key)
+            if (key := opened.entities + source) not in created:
+                ends_of(into).append(key)
 
             opened = self._make_room(far)
             into = opened.write_set
-            into.writes.append((keys.in_edge(opened.group, target, label, source, name), PRESENT))
+            into.writes.append((opened.ins + target + middle + source + name, PRESENT))
             into.exclusive_locks.append(name)
             into.shared_locks.extend((source, target))
-            if (key := opened.entities + target) not in self._created:
-                self._ends_of(into).append(key)
+            if (key := opened.entities + target) not in created:
+                ends_of(into).append(key)
             if label in self._edge_indexes:
                 self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 
@@ -318,9 +324,8 @@ class WriteSetBuilder:
         opened = self._open.get(partition)
         if opened is None or opened.room <= 0:
             write_set, group = WriteSet(self._since), group_of(partition)
-            opened = _Open(
-                write_set, group, keys.table_prefix(group, keys.ENTITY), self._entities_max
-            )
+            entities, outs, ins = (keys.table_prefix(group, it) for it in _TABLES)
+            opened = _Open(write_set, group, entities, outs, ins, self._entities_max)
             self._open[partition] = opened
             self.write_sets.append((partition, write_set))
         opened.room -= 1 + record_bytes // BYTES_PER_ENTITY

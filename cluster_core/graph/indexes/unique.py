@@ -20,7 +20,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
-from itertools import groupby, repeat
+from itertools import filterfalse, groupby, repeat
 from operator import attrgetter, itemgetter
 from types import MappingProxyType
 from typing import Final, Protocol, TypeVar
@@ -34,6 +34,7 @@ from cluster_core.graph.model.values import Value, value_to_json
 __all__ = [
     "DROPPED",
     "NO_UNIQUE_INDEXES",
+    "KeyMemo",
     "UniqueIndexes",
     "UniqueKey",
     "describe_key",
@@ -60,6 +61,9 @@ UniqueKey = bytes
 
 _LITERAL_MAX: Final = 100
 _INDEX_BYTES: Final = 4
+_MEMO_ROWS_MIN: Final = 32
+_MEMO_KEYS_MAX: Final = 20_000
+_MEMO_TEXT_MAX: Final = 200
 
 _ALWAYS_KEYED: Final = frozenset((int, str))
 _INDEX_PART: Final = itemgetter(slice(_INDEX_BYTES))
@@ -139,6 +143,28 @@ def keys_in_index(index: int, columns: Sequence[Sequence[Value]]) -> list[Unique
     return [name + sha256(name + part).digest() for part in map(order_key, columns[0])]
 
 
+class KeyMemo:
+    """The keys that one transaction has hashed. Its lookups, locks and checks need the same."""
+
+    def __init__(self) -> None:
+        self._known: dict[int, dict[Value, UniqueKey | None]] = {}
+
+    def keys_in_index(
+        self, index: int, columns: Sequence[Sequence[Value]]
+    ) -> list[UniqueKey | None]:
+        values = columns[0]
+        is_long = len(columns) == 1 and len(values) >= _MEMO_ROWS_MIN
+        if not (is_long and _ALWAYS_KEYED.issuperset(map(type, values))):
+            return keys_in_index(index, columns)
+        known = self._known.setdefault(index, {})
+        if unknown := list(filterfalse(known.__contains__, dict.fromkeys(values))):
+            texts = [it for it in unknown if type(it) is str]
+            if len(known) >= _MEMO_KEYS_MAX or max(map(len, texts), default=0) > _MEMO_TEXT_MAX:
+                return keys_in_index(index, columns)
+            known.update(zip(unknown, keys_in_index(index, [unknown]), strict=True))
+        return list(map(known.__getitem__, values))
+
+
 class _Content(Protocol):
     @property
     def labels(self) -> tuple[str, ...] | None: ...
@@ -147,17 +173,18 @@ class _Content(Protocol):
 
 
 def keys_of_each(
-    indexes: UniqueIndexes, vertices: Iterable[_Content]
+    indexes: UniqueIndexes, vertices: Iterable[_Content], memo: KeyMemo | None = None
 ) -> list[tuple[UniqueKey | None, ...]]:
     """Return the keys of each loaded vertex in ascending order, with None for each index on its
     labels in which it has no key.
     """
     found: list[tuple[UniqueKey | None, ...]] = []
+    hashed = keys_in_index if memo is None else memo.keys_in_index
     for labels, alike in groupby(vertices, _LABELS):
         maps, by_index = list(map(_PROPERTIES, alike)), []
         for index, names in sorted(sum(map(indexes.get, labels, repeat(())), ())):
             columns = [list(map(dict.get, maps, repeat(name))) for name in names]
-            by_index.append(keys_in_index(index, columns))
+            by_index.append(hashed(index, columns))
         found += zip(*by_index, strict=True) if by_index else repeat((), len(maps))
     return found
 

@@ -132,7 +132,8 @@ class ClaimBuilder:
             entities = keys.in_partitions(partitions, keys.ENTITY, placed_by)
             claim.locks.update(dict.fromkeys(map(add, entities, map(_ID, stored))))
         if tracker.has_missed_key and (nodes := [it for it in new if type(it) is Node]):
-            taken = keys_of_each(self._context.indexes.cache().maintained()[1], nodes)
+            indexes = self._context.indexes.cache().maintained()[1]
+            taken = keys_of_each(indexes, nodes, self.store.snapshot_reader.key_memo)
             read += tracker.unique_entries(list(filter(None, chain.from_iterable(taken))))
         if tracker.has_lists and (links := [it for it in new if type(it) is Relationship]):
             if tracker.has_whole_lists:

@@ -8,7 +8,7 @@ commits as write sets.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import groupby
+from itertools import compress, groupby, islice
 from operator import attrgetter
 from typing import Any, Final
 
@@ -21,11 +21,12 @@ from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, require_small
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
+from cluster_core.cypher.runtime.operators import column_writes
 from cluster_core.cypher.values import Element, Relationship
 from cluster_core.errors import AlreadyExists, TooLarge
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
-from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import encode_record
 from cluster_core.graph.model.work import properties_work, record_work
 from cluster_core.graph.requests.validation import check_size
@@ -45,6 +46,8 @@ _KIND_OF_CHANGE: Final = attrgetter("deleted", "__class__", "record.__class__")
 
 _Progress = tuple[int, int, int]
 """The work of a batch, in small entities, and the values and bytes that it writes."""
+_Batch = tuple[list[Element], list[Entity], list[bytes], int, int]
+"""Elements with their final versions and blocks, and the values and the work in all."""
 
 
 async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
@@ -113,6 +116,7 @@ async def _build(
         limits.segment_parts_max,
         edge_indexes,
         has_live_ends=context.router.cluster_version() >= CLAIMS,
+        key_memo=store.snapshot_reader.key_memo,
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
     deleted: list[Vertex] = []
@@ -145,32 +149,38 @@ def _write(
     builder: WriteSetBuilder, elements: Iterator[Element], cids: CidAssigner, limits: LimitConfig
 ) -> Iterator[_Progress]:
     """Add the final versions of live elements with one kind of change, a batch at a time."""
+    while some := list(islice(elements, ENTITIES_PER_TURN)):
+        if len(some) >= column_writes.ROWS_MIN and (versions := cids.final_versions(some)):
+            batches: Iterable[_Batch] = [(some, *versions, len(some) * 2 // 3)]
+        else:
+            batches = _one_by_one(some, cids)
+        for written, versions_of, blocks, values, work in batches:
+            final: list[Any] = list(compress(versions_of, blocks))
+            check_size(max(blocks, key=len), limits)
+            records = list(map(encode_record, final, filter(None, blocks)))
+            if final and some[0].record is not None:
+                stored: list[Any] = [it.record for it in compress(written, blocks)]
+                builder.update_all(stored, final, records)
+            elif final:
+                create = (
+                    builder.create_vertices if type(final[0]) is Vertex else builder.create_edges
+                )
+                create(final, records)
+            yield work, values, sum(map(len, blocks))
+
+
+def _one_by_one(elements: list[Element], cids: CidAssigner) -> Iterator[_Batch]:
     search_work = ENTITIES_PER_TURN // CREATIONS_PER_TURN - 1 if cids.may_search else 0
-    work = ENTITIES_PER_BATCH
-    while work >= ENTITIES_PER_BATCH:
-        stored: list[Any] = []
-        final: list[Any] = []
-        records: list[bytes] = []
-        work = values = size = 0
-        for element in elements:
-            entity, block, count = cids.final_version(element)
-            if block:
-                check_size(block, limits)
-                stored.append(element.record)
-                final.append(entity)
-                records.append(encode_record(entity, block))
-                values, size = values + count, size + len(block)
-            work += search_work + (
-                record_work(block) if block else properties_work(entity.properties)
-            )
-            if work >= ENTITIES_PER_BATCH:
-                break
-        if final and stored[0] is not None:
-            builder.update_all(stored, final, records)
-        elif final:
-            create = builder.create_vertices if type(final[0]) is Vertex else builder.create_edges
-            create(final, records)
-        yield work, values, size
+    versions, blocks, values, work = list[Entity](), list[bytes](), 0, 0
+    for end, element in enumerate(elements, 1):
+        entity, block, count = cids.final_version(element)
+        versions.append(entity)
+        blocks.append(block)
+        values += count if block else 0
+        work += search_work + (record_work(block) if block else properties_work(entity.properties))
+        if work >= ENTITIES_PER_BATCH or end == len(elements):
+            yield elements[end - len(blocks) : end], versions, blocks, values, work
+            versions, blocks, values, work = [], [], 0, 0
 
 
 def _delete(

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain, islice
-from operator import add
+from operator import add, itemgetter
 from typing import Final
 
 import msgspec
@@ -55,6 +55,7 @@ PREDICATE_BYTES_MAX: Final = 16 << 10
 _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
 """Kind, labels and property names. Predicate reads of the same shape are merged."""
 
+_ID: Final = itemgetter(slice(ID_BYTES))
 _PREFIX_TABLES_MAX: Final = 2_048
 """Two for each database."""
 
@@ -183,6 +184,13 @@ class ReadTracker:
         labels = [it.labels if isinstance(it, Vertex) else (it.label,) for it in results if it]
         entries.label_sets.update(labels)
         entries.unknown -= len(labels)
+
+    def vertices(self, label: str, names: Sequence[Name]) -> None:
+        """Record point reads of vertices that are known to have ``label``."""
+        if names:
+            self._entries[VERTEX].label_sets.add((label,))
+            prefixes = keys.in_partitions(self._partitions, keys.ENTITY, names)
+            self._enter(VERTEX, list(map(add, prefixes, map(_ID, names))))
 
     def unique_keys(self, wanted: Sequence[UniqueKey]) -> None:
         """Record lookups of keys whose entries must not change."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import compress, repeat
 from operator import not_
 from typing import Final, TypeVar, cast
@@ -34,7 +34,7 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooLarge
 from cluster_core.graph.indexes.definitions import IndexDefinition
-from cluster_core.graph.indexes.unique import UniqueKey, keys_in_index
+from cluster_core.graph.indexes.unique import KeyMemo, UniqueKey, keys_in_index
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.model.value_gates import are_points_allowed, check_points
@@ -173,6 +173,10 @@ class SnapshotReader:
         self._read_log: ReadLog | None = None
         self._unused_at: dict[UniqueKey, Timestamp] = {}
         """The unique keys that a writing statement found unused, with the snapshot's timestamp."""
+
+    @cached_property
+    def key_memo(self) -> KeyMemo:
+        return KeyMemo()
 
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
@@ -396,6 +400,34 @@ class SnapshotReader:
         else:
             with_records = self._reads.cluster_version() >= OWNER_RECORDS
             found = await gather.owners(sought, known if with_records else None)
+        owners = self._track_owners(index, sought, found, gather)
+        vertices = await self.entities(VERTEX, owners, owners, known)
+        return cast("list[Vertex]", list(filter(None, vertices)))
+
+    async def owner_digests(
+        self, index: IndexDefinition, columns: Sequence[Sequence[Value]]
+    ) -> list[Digest | None]:
+        """Like :meth:`owners` for each row of ``columns``, but load no record.
+
+        The owners still enter the read set, since they may lose the key or be deleted.
+        """
+        gather = await self._reading()
+        self._reads.count_index_read(index.id)
+        wanted = self.key_memo.keys_in_index(index.id, columns)
+        sought = list(dict.fromkeys(filter(None, wanted)))
+        await gather.spend(len(wanted) // 4)
+        owners = self._track_owners(index, sought, found := await gather.owners(sought), gather)
+        if self.read_tracker is not None:
+            self.read_tracker.vertices(index.label, owners)
+        return list(map(dict(zip(sought, found, strict=True)).get, wanted))  # type: ignore[arg-type]
+
+    def _track_owners(
+        self,
+        index: IndexDefinition,
+        sought: list[UniqueKey],
+        found: Sequence[Digest | None],
+        gather: ScatterGather,
+    ) -> list[Digest]:
         owners = list(filter(None, found))
         if (tracker := self.read_tracker) is not None:
             if len(owners) < len(found):
@@ -403,8 +435,7 @@ class SnapshotReader:
                 if len(self._unused_at) < UNUSED_KEYS_MAX:
                     self._unused_at.update(zip(unused, repeat(gather.point.timestamp)))
             tracker.unique_index(index.id, gather.homes(owners))
-        vertices = await self.entities(VERTEX, owners, owners, known)
-        return cast("list[Vertex]", list(filter(None, vertices)))
+        return owners
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
         """The owner of each unique key. The commit checks uniqueness, so the keys enter the read

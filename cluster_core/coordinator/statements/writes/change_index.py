@@ -81,6 +81,10 @@ class ChangeIndexes:
             if index.kind is type(element):
                 index.stale[identity] = element
 
+    def invalidate_all(self, elements: dict[bytes, Element]) -> None:
+        for index in self._indexes.values():
+            index.stale |= elements  # its update skips those of the other kind
+
     async def by_label(self, kind: type[Element]) -> Lookup:
         """Return a lookup by label or type, in which None finds all elements of the kind."""
         return await self._lookup(kind, None)

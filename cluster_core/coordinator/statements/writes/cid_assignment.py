@@ -9,19 +9,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from hashlib import sha256
+from itertools import chain, repeat
+from typing import Final, cast
 
 from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.scheduler import give_way
-from cluster_core.common.types import Digest
+from cluster_core.common.types import ID_BYTES, Digest
 from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import NOT_YET
@@ -58,6 +61,7 @@ KEYED_CHANGES_MAX: Final = 32
 """The same for vertices with unique keys, whose keys are spread over the partitions."""
 OPERATIONS_PER_TURN: Final = 500
 """Operations built between yields without a nonce search, at about 10 µs each."""
+_COLUMN_VALUES_MAX: Final = 4_000
 
 # Operations travel in one request, and a partition evaluates its share in one event-loop turn.
 OPERATIONS_MAX: Final = 10_000
@@ -133,8 +137,7 @@ class CidAssigner:
         nonce = (element.id + origin.seed)[:NONCE_BYTES]  # a nonce search varies only the end
         first: Entity
         if isinstance(element, Relationship):
-            source = (element.source.record or self._basis(element.source)).digest
-            target = (element.target.record or self._basis(element.target)).digest
+            source, target = self._digests_of([element.source, element.target])
             block = first_edge_block(element.type, source, target, properties, nonce)
             digest = digest_of(block)
             first = Edge(digest, digest, element.type, source, target, properties, 0, 0)
@@ -153,6 +156,10 @@ class CidAssigner:
         self.named[digest] = element
         self._unnumbered.append(element)
         return first
+
+    def _digests_of(self, nodes: list[Node]) -> list[Digest]:
+        known = self._changes.digests.get
+        return [known(it.id) or (it.record or self._basis(it)).digest for it in nodes]
 
     @property
     def may_search(self) -> bool:
@@ -203,14 +210,53 @@ class CidAssigner:
             final = Edge(digest, digest_of(block), *ends, properties, created_at, NOT_YET)
         return final, block, values + count_values(update.properties)
 
+    def final_versions(
+        self, elements: list[Element]
+    ) -> tuple[list[Entity], list[bytes], int] | None:
+        """Like :meth:`final_version` for live elements with one kind of change, from columns.
+
+        Returns None unless all values are short. A new element is not added to :attr:`named`.
+        """
+        maps = [it.properties or {} for it in elements]
+        values = sum(map(len, maps))
+        if values > _COLUMN_VALUES_MAX or not are_short(
+            chain.from_iterable(map(dict.values, maps))
+        ):
+            return None
+        if elements[0].record is not None:
+            is_node = type(elements[0]) is Node
+            return _next_vertices(cast("list[Node]", elements), maps) if is_node else None
+        ids, zeros = [it.id for it in elements], repeat(0)
+        if len(ids[0]) == ID_BYTES or not self._first.keys().isdisjoint(ids):
+            return None
+        seed = self._origin().seed
+        nonces = [(it + seed)[:NONCE_BYTES] for it in ids]
+        if type(elements[0]) is Relationship:
+            links = cast("list[Relationship]", elements)
+            types = [it.type for it in links]
+            sources = self._digests_of([it.source for it in links])
+            targets = self._digests_of([it.target for it in links])
+            blocks = list(map(first_edge_block, types, sources, targets, maps, nonces))
+            digests = [sha256(it).digest() for it in blocks]
+            edges = map(Edge, digests, digests, types, sources, targets, maps, zeros, zeros)
+            return list(edges), blocks, values
+        if self.may_search:
+            return None
+        labels = [it.labels or () for it in cast("list[Node]", elements)]
+        blocks = list(map(first_node_block, labels, maps, nonces))
+        digests = [sha256(it).digest() for it in blocks]
+        self._changes.digests.update(zip(ids, digests, strict=True))
+        return list(map(Vertex, digests, digests, labels, maps, zeros, zeros)), blocks, values
+
     def unread_ends(self) -> list[Node]:
         """Return the unloaded endpoints of new relationships, whose CIDs are needed."""
+        known = self._changes.digests
         return [
             end
             for one in self._changes.touched.values()
             if type(one) is Relationship
             for end in (one.source, one.target)
-            if end.properties is None and is_new(one)
+            if end.properties is None and end.id not in known and is_new(one)
         ]
 
     def unread_deletions(self) -> Iterator[Element]:
@@ -315,6 +361,23 @@ def require_small(values: int, size_bytes: int, limits: LimitConfig) -> None:
             raise too_large(name, most, "writes more than {:,} properties and items of lists")
     if size_bytes > (most := limits.statement_bytes_max):
         raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
+
+
+def _next_vertices(
+    nodes: list[Node], maps: list[dict[str, Value]]
+) -> tuple[list[Entity], list[bytes], int]:
+    """An unchanged node keeps its version, and has no block."""
+    versions, blocks, values = list[Entity](), list[bytes](), 0
+    for node, properties in zip(nodes, maps, strict=True):
+        basis, labels, block = cast("Vertex", node.record), node.labels or (), b""
+        if (changed := differences(basis.properties, properties)) or labels != basis.labels:
+            values += len(changed)
+            block = next_node_block(labels, properties, basis.digest, basis.version)
+            version = sha256(block).digest()
+            basis = Vertex(basis.digest, version, labels, properties, basis.created_at, NOT_YET)
+        versions.append(basis)
+        blocks.append(block)
+    return versions, blocks, values
 
 
 def _update(element: Element, basis: Entity) -> UpdateNode | UpdateEdge | None:

@@ -7,12 +7,12 @@ statement keeps one object per entity, so that every reference sees its changes.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import chain
+from itertools import chain, filterfalse
 from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
-from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
@@ -104,6 +104,8 @@ class Elements:
         """Deleted nodes whose relationships count as deleted too (``deletion.py``)."""
         self.has_adopted_relationships = False
         """True if some come from another snapshot, and may not exist in this one."""
+        self.digests: Final[dict[EntityId, Digest]] = {}
+        """The CIDs of nodes that need not have a record, by id."""
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
@@ -138,6 +140,21 @@ class Elements:
         self._relationships[identity_of(relationship)] = relationship
         return relationship
 
+    def keep_all(self, elements: list[Element], identities: list[bytes], weight: int) -> None:
+        """Add new elements of one kind, whose properties have this ``weight`` in all."""
+        self.weigh(len(elements) + weight)
+        kept = self._nodes if type(elements[0]) is Node else self._relationships
+        kept.update(zip(identities, elements, strict=True))  # type: ignore[arg-type]
+
+    def of_digests(self, digests: list[Digest | None]) -> list[Node | None]:
+        """Return the kept node with each CID, without loading it."""
+        ids = [digest and digest[:ID_BYTES] for digest in digests]
+        found = dict(zip(filter(None, ids), filter(None, digests), strict=True))
+        self.digests.update(found)
+        if unknown := list(filterfalse(self._nodes.__contains__, found)):
+            self.keep_all(list(map(Node, unknown)), unknown, 0)
+        return list(map(self._nodes.get, ids))  # type: ignore[arg-type]
+
     def weigh(self, weight: int) -> None:
         """Account for more retained memory. Raises TooLarge or Overloaded."""
         self.account.add(weight * ELEMENT_BYTES)
@@ -170,7 +187,9 @@ class Elements:
             source, target = self.node(id_of(entity.source)), self.node(id_of(entity.target))
             element = self.relationship(id_of(entity.digest), entity.label, source, target)
         if element.record is None:
-            self._read(element, entity)
+            if self.keeps:
+                self.weigh_properties(entity.properties)
+            load_record(element, entity)
         return element
 
     async def of_each(self, entities: list[Entity]) -> list[Element]:
@@ -202,26 +221,18 @@ class Elements:
                 known[name] = node
                 new.append(vertex.properties)
         if new:
+            self.weigh(len(new))
             await self._weigh_loaded(new)
         return nodes
 
     async def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
-        """Account for one kept element with each of these properties."""
+        """Account for the properties of kept elements."""
         if _have_short_values(maps):
-            self.weigh(len(maps) + sum(map(weight_of_short, maps)))
+            self.weigh(sum(map(weight_of_short, maps)))
             return
         for properties in maps:
-            self.weigh(1)
             self.weigh_properties(properties)
             await self._weighing.yield_if_used_up()
-
-    def _read(self, element: Element, entity: Entity | None) -> None:
-        if entity is None:
-            element.deleted = True  # it comes from an earlier snapshot
-            return
-        if self.keeps:
-            self.weigh_properties(entity.properties)
-        load_record(element, entity)
 
     async def load(self, elements: Iterable[Element]) -> None:
         """Load the unloaded elements. A deleted element gets its last record."""
@@ -245,13 +256,15 @@ class Elements:
             unread.values(), await self._snapshot_reader.entities(kind, ids, sources), strict=True
         )
         async for some in in_slices(found, CHUNK):
+            loaded = []
             for same, entity in some:
                 for element in same:
                     if element.properties is not None:
                         continue
-                    if entity is None or self.keeps:
-                        self._read(element, entity)
-                        if self._weighing.is_used_up:
-                            await self._weighing.yield_now()
+                    if entity is None:
+                        element.deleted = True  # it comes from an earlier snapshot
                     else:
                         element.read(entity)  # type: ignore[attr-defined]  # it is of this kind
+                        loaded.append(entity.properties)
+            if self.keeps:
+                await self._weigh_loaded(loaded)

@@ -76,7 +76,8 @@ class UniquenessCheck:
     ) -> tuple[UniqueKey, Digest] | None:
         """A key of ``nodes`` that another node has too, and that node."""
         unclaimed: list[UniqueKey] = []
-        for node, wanted in zip(nodes, keys_of_each(indexes, nodes), strict=True):
+        taken = keys_of_each(indexes, nodes, self._snapshot_reader.key_memo)
+        for node, wanted in zip(nodes, taken, strict=True):
             record = node.record
             # Under a ready index, a node owns the keys that it has in the snapshot.
             owned = unique_keys(indexes, record.labels, record.properties) if record else ()

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain, compress, count, filterfalse, repeat
+from operator import add, attrgetter
+from struct import Struct
 from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduling.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
 from cluster_core.coordinator.statements.writes.counters import Counters
@@ -22,9 +25,9 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import Links
+from cluster_core.cypher.store import Links, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
-from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.errors import InvalidRequest, RequestError, TooLarge
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, usage_of
 from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.value_gates import check_storable
@@ -32,6 +35,7 @@ from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation
+from cluster_core.scan.pairs import Pair
 from cluster_core.scan.plan import Direction
 from cluster_core.scan.scatter_gather import CHUNK
 
@@ -39,6 +43,14 @@ __all__ = ["WriteBuffer", "differences"]
 
 _VALIDATED_MAX: Final = 4_096
 """So many valid property names are remembered, and as many sets of labels."""
+_NAMES_MAX: Final = 64
+"""A column of maps may assign so many different names."""
+_UNLINKED_MAX: Final = 1_000
+
+_ID: Final = attrgetter("id")
+_DELETED: Final = attrgetter("deleted")
+_RECORD: Final = attrgetter("record")
+_pack_id: Final = Struct(">I").pack
 
 
 def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict[str, Value]:
@@ -105,6 +117,7 @@ class WriteBuffer:
         self._has_replaced = False
         self.indexes: Final = ChangeIndexes(self.touched)
         self.deleted_hubs: Final = elements.deleted_hubs
+        self.digests: Final = elements.digests
         self._elements = elements
         self._limits = limits
         self._cluster_version = cluster_version
@@ -120,6 +133,9 @@ class WriteBuffer:
         self._has_long_values = False
         self._valid_names: set[str] = set()
         self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
+        self._created_count = 0
+        self._unlinked: list[Relationship] = []
+        """The new relationships that ``_from`` and ``_to`` lack until they are next read."""
         self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
         """New relationships by source and target. ``_to`` is the reverse."""
         self._to: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
@@ -152,9 +168,80 @@ class WriteBuffer:
         self._touch(made, is_created=True)
         self.operations.relationships_created += 1
         self.operations.properties_set += len(admitted)
-        self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
-        self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
+        self._link_later([made])
         return self._elements.keep_relationship(made)
+
+    def create_nodes(self, labels: Iterable[str], maps: PlainMaps) -> list[Element] | None:
+        checked = self._checked_labels(tuple(labels))
+        if not self._admits(maps):
+            return None
+        ids, admitted = self._new_ids(len(maps)), _without_nulls(maps)
+        nodes: list[Element] = list(map(Node, ids, repeat(checked), admitted))
+        self._add_created(nodes, ids, admitted)
+        self.operations.nodes_created += len(nodes)
+        self.operations.labels_added += len(checked) * len(nodes)
+        return nodes
+
+    def create_relationships(
+        self, type: str, sources: list[Node], targets: list[Node], maps: PlainMaps
+    ) -> list[Element] | None:
+        ends = sources + targets
+        if any(map(_DELETED, ends)) or any(map(is_virtual, filter(_RECORD, ends))):
+            return None
+        self._checked_labels((type,))
+        if not self._admits(maps):
+            return None
+        ids, admitted = self._new_ids(len(maps)), _without_nulls(maps)
+        made = list(map(Relationship, ids, repeat(type), sources, targets, admitted))
+        elements = list[Element](made)
+        self._add_created(elements, list(map(add, ids, map(_ID, sources))), admitted)
+        self.operations.relationships_created += len(made)
+        self._link_later(made)
+        return elements
+
+    def _add_created(
+        self, elements: list[Element], identities: list[bytes], maps: PlainMaps
+    ) -> None:
+        self.account.add(CHANGE_BYTES * len(elements))
+        self._before.update(dict.fromkeys(identities))
+        self._touch_all(dict(zip(identities, elements, strict=True)))
+        self._elements.keep_all(elements, identities, _weight_of_short(maps))
+        self.operations.properties_set += sum(map(len, maps))
+
+    def set_all_properties(
+        self, elements: list[Element], maps: PlainMaps, *, replace: bool
+    ) -> bool:
+        distinct = dict(zip(map(identity_of, elements), elements, strict=True))
+        before = [it.current_properties() for it in distinct.values()]
+        names = set[str]().union(*maps)
+        if not self._admits(maps, len(names) + max(map(len, before))):
+            return False
+        lost = map(dict.values, before) if replace else (map(it.get, names) for it in before)
+        if len(names) > _NAMES_MAX or not are_short(chain.from_iterable(lost)):
+            return False
+        if any(map(is_virtual, elements)):
+            return False
+        if first := list(filterfalse(self.touched.__contains__, distinct)):
+            self.account.add(CHANGE_BYTES * len(first))
+            self.superseded.update(zip(first, count(len(self.superseded))))
+        unseen = filterfalse(self._before.__contains__, distinct)
+        self._before.update({it: _state_of(distinct[it]) for it in unseen})
+        self._touch_all(distinct)
+        if replace or None in chain.from_iterable(map(dict.values, maps)):
+            for element, given in zip(elements, maps, strict=True):
+                current = element.current_properties()
+                element.properties = present(dict(given) if replace else current | given)
+                self._count_assigned(current, given, element.properties)
+        else:
+            for element, given in zip(elements, maps, strict=True):
+                element.properties = element.properties | given  # type: ignore[operator]
+            self.operations.properties_set += sum(map(len, maps))
+        after = [it.current_properties() for it in distinct.values()]
+        self._elements.weigh(_weight_of_short(after) - _weight_of_short(before))
+        stored = [type(it) is Node and len(it.id) == ID_BYTES for it in elements]
+        self._assigned_names.update(*compress(maps, stored))
+        self._has_replaced |= replace and any(stored)
+        return True
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
@@ -177,11 +264,16 @@ class WriteBuffer:
             self._assigned_names.update(properties)
             self._has_replaced |= replace
         if replace or not properties.keys() <= updated.keys():
-            assigned, removed = properties.keys() & updated.keys(), current.keys() - updated.keys()
-            self.operations.properties_set += len(assigned) + len(removed)
+            self._count_assigned(current, properties, updated)
         else:
             self.operations.properties_set += len(properties)
         return not is_routine
+
+    def _count_assigned(
+        self, before: dict[str, Value], given: Mapping[str, Value], after: dict[str, Value]
+    ) -> None:
+        assigned, removed = given.keys() & after.keys(), before.keys() - after.keys()
+        self.operations.properties_set += len(assigned) + len(removed)
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
         current, add, remove = set(node.current_labels()), tuple(add), tuple(remove)
@@ -225,7 +317,26 @@ class WriteBuffer:
 
     def _new_id(self) -> EntityId:
         """Return a temporary id, which differs in length from a stored entity's id."""
-        return len(self.touched).to_bytes(4, "big")
+        self._created_count += 1
+        return _pack_id(self._created_count - 1)
+
+    def _new_ids(self, number: int) -> list[EntityId]:
+        self._created_count += number
+        return list(map(_pack_id, range(self._created_count - number, self._created_count)))
+
+    def _admits(self, maps: PlainMaps, count_max: int = 0) -> bool:
+        """Return True if ``maps`` are valid, and elements may have ``count_max`` properties."""
+        if max(count_max, *map(len, maps)) > self._limits.property_count_max:
+            return False
+        self._has_long_values = True  # a stored record may have some
+        for name in set[str]().union(*maps).difference(self._valid_names):
+            try:
+                check_operation(CreateNode((), {name: 0}), self._limits)
+            except RequestError:
+                return False
+            if len(self._valid_names) < _VALIDATED_MAX:
+                self._valid_names.add(name)
+        return self._is_allowed
 
     def _checked_labels(self, labels: tuple[str, ...]) -> tuple[str, ...]:
         """Validate labels, and return them sorted and distinct."""
@@ -272,10 +383,30 @@ class WriteBuffer:
                 if not is_created:
                     self.superseded[identity] = len(self.superseded)
             self.touched[identity] = element
-            if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
-                what = "changes more than {:,} nodes and relationships"
-                raise self._too_many("statement_changes_max", what)
+            self._require_few()
         self.indexes.invalidate(identity, element)
+
+    def _touch_all(self, elements: dict[bytes, Element]) -> None:
+        self.touched.update(elements)
+        self._require_few()
+        self.indexes.invalidate_all(elements)
+
+    def _require_few(self) -> None:
+        if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
+            what = "changes more than {:,} nodes and relationships"
+            raise self._too_many("statement_changes_max", what)
+
+    def _link_later(self, relationships: list[Relationship]) -> None:
+        if len(self._unlinked) >= _UNLINKED_MAX:
+            self._link()
+        self._unlinked += relationships
+
+    def _link(self) -> None:
+        for made in self._unlinked:
+            source, target = made.source.id, made.target.id
+            self._from.setdefault(source, {}).setdefault(target, []).append(made)
+            self._to.setdefault(target, {}).setdefault(source, []).append(made)
+        self._unlinked = []
 
     def _detach(self, relationship: Relationship) -> None:
         self.detached[identity_of(relationship)] = relationship
@@ -288,13 +419,19 @@ class WriteBuffer:
 
     # Reading own writes.
 
-    def new_between(self, source: Node, target: Node) -> Sequence[Relationship]:
-        return self._from.get(source.id, {}).get(target.id, ())
+    def new_between(self, pairs: list[Pair]) -> list[Sequence[Relationship]]:
+        self._link()
+        if not (table := self._from):
+            return [()] * len(pairs)
+        return [
+            table[source].get(target, ()) if source in table else () for source, target in pairs
+        ]
 
     def new_links(
         self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
     ) -> list[Links]:
         """Return the new relationships of ``nodes`` in the form of :meth:`Store.expand`."""
+        self._link()
         if not self._from:
             return []
         sides = [False] * (direction != "out") + [True] * (direction != "in")
@@ -329,17 +466,17 @@ class WriteBuffer:
         counts: list[int] = []
         kept: list[int] = []
         at = 0
-        for node, count in zip(links.nodes, links.counts, strict=False):
+        for node, length in zip(links.nodes, links.counts, strict=False):
             places = [
                 place
-                for place in range(at, at + count)
+                for place in range(at, at + length)
                 if links.edges[place] + (node if links.outward else links.fars[place])
                 not in self._gone
                 and not (hubs and (node in hubs or links.fars[place] in hubs))
             ]
             counts.append(len(places))
             kept += places
-            at += count
+            at += length
         fars, edges = [links.fars[at] for at in kept], [links.edges[at] for at in kept]
         types = [links.types[at] for at in kept] if links.types else ()
         return Links(links.nodes, counts, links.outward, fars, edges, types)
@@ -354,30 +491,44 @@ class WriteBuffer:
     async def count_into(self, counters: Counters) -> None:
         """Add the changes since the last call to ``counters``."""
         time_slice = TimeSlice(CHUNK)
-        for identity, before in self._before.items():
-            _count(counters.effects, self.touched[identity], before)
-            time_slice.work += properties_work(before[1]) if before and self._has_long_values else 1
-            if time_slice.is_used_up:
-                await time_slice.yield_now()
+        for some in in_chunks(self._before.items(), CHUNK // 2):
+            created = [self.touched[identity] for identity, before in some if before is None]
+            _count_created(counters.effects, [it for it in created if not it.deleted])
+            await time_slice.spend(len(created) // 4)
+            for identity, before in some if len(created) < len(some) else ():
+                if before is not None:
+                    _count(counters.effects, self.touched[identity], before)
+                    time_slice.work += properties_work(before[1]) if self._has_long_values else 1
+                    if time_slice.is_used_up:
+                        await time_slice.yield_now()
         counters.operations.add(self.operations)
         self.last_count, self._before, self.operations = len(self._before), {}, Effects()
 
 
-def _count(effects: Effects, element: Element, before: _State | None) -> None:
-    is_created, is_deleted = before is None, element.deleted
-    if isinstance(element, Node):
-        effects.nodes_created += is_created and not is_deleted
-        effects.nodes_deleted += is_deleted and not is_created
-    else:
-        effects.relationships_created += is_created and not is_deleted
-        effects.relationships_deleted += is_deleted and not is_created
-    if is_deleted:
+def _without_nulls(maps: PlainMaps) -> PlainMaps:
+    """Return copies of ``maps``."""
+    has_nulls = None in chain.from_iterable(map(dict.values, maps))
+    return list(map(present, map(dict, maps)) if has_nulls else map(dict, maps))
+
+
+def _weight_of_short(maps: PlainMaps) -> int:
+    return sum(map(weight_of_short, maps)) if weight_of_short(max(maps, key=len)) else 0
+
+
+def _count_created(effects: Effects, elements: list[Element]) -> None:
+    labels = [it.labels or () for it in elements if type(it) is Node]
+    effects.nodes_created += len(labels)
+    effects.relationships_created += len(elements) - len(labels)
+    effects.labels_added += sum(map(len, labels))
+    effects.properties_set += sum([len(it.properties or ()) for it in elements])
+
+
+def _count(effects: Effects, element: Element, before: _State) -> None:
+    if element.deleted:
+        effects.nodes_deleted += type(element) is Node
+        effects.relationships_deleted += type(element) is not Node
         return
     labels = element.labels or () if isinstance(element, Node) else ()
-    if before is None:
-        effects.properties_set += len(element.properties or ())
-        effects.labels_added += len(labels)
-        return
     old_labels, old_properties = before
     effects.properties_set += len(differences(old_properties, element.properties or {}))
     if labels != old_labels:

@@ -13,7 +13,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from itertools import chain, product
+from itertools import chain, product, repeat
 from math import prod
 from typing import Final, NamedTuple, cast
 
@@ -27,7 +27,6 @@ from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import (
     Elements,
     identity_of,
-    is_new,
     weight_of_all,
 )
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
@@ -46,6 +45,7 @@ from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.model.values import Value, problem_of, problem_of_text
 from cluster_core.scan.ordering import compile_order
+from cluster_core.scan.pairs import Pair
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     AllOf,
@@ -77,7 +77,6 @@ _KEY_BYTES: Final = 512
 _Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
 _Wanted = dict[Hashable, Sequence[Value]]
 """Property values to look up, by their :func:`lookup_key`."""
-_Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
 
 
 class _UniqueLookup(NamedTuple):
@@ -107,7 +106,7 @@ class WriteOverlay:
         self._limits = limits
         self._scanned: dict[Hashable, list[Element]] = {}
         self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
-        self._paired: dict[_Pair, list[Relationship]] = {}
+        self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
 
     @property
     def _caches(self) -> bool:
@@ -293,6 +292,36 @@ class WriteOverlay:
                     left[key] = self._with_own_writes(labels, stored, changed)
         return [left[key] for key in keys]
 
+    async def key_owners(
+        self, labels: tuple[str, ...], names: tuple[str, ...], columns: Sequence[Sequence[Value]]
+    ) -> list[Node | None] | None:
+        if not (self._caches and all(map(self._is_label, labels))):
+            return None
+        if (index := _unique_among(await self._snapshot_reader.indexes_on(labels), names)) is None:
+            return None
+        keyed = [columns[names.index(name)] for name in index.unique]
+        nodes = self._elements.of_digests(await self._snapshot_reader.owner_digests(index, keyed))
+        is_whole = len(labels) == 1 and len(names) == len(keyed)
+        if is_whole and not self._changes.touched:
+            return nodes
+        keys = _lookup_keys(list(zip(*columns, strict=True)))
+        if not is_whole:
+            await self._elements.load(filter(None, nodes))
+            required = frozenset(labels)
+            for at, node in enumerate(nodes):
+                if node and (record := node.record):
+                    has_values = values_key(record.properties, names) == keys[at]
+                    nodes[at] = node if has_values and required.issubset(record.labels) else None
+        if touched := self._changes.touched:
+            own = await self._changes.indexes.by_values(Node, names)
+            for at, (node, changed) in enumerate(zip(nodes, map(own, keys), strict=True)):
+                if changed or (node and node.id in touched):
+                    matches = self._with_own_writes(labels, [node] if node else [], changed)
+                    if len(matches) > 1:
+                        return None
+                    nodes[at] = matches[0] if matches else None
+        return nodes
+
     async def _seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
     ) -> dict[Hashable, list[Node]]:
@@ -402,53 +431,51 @@ class WriteOverlay:
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
-        known = self._paired if self._caches else {}
+        known = self._paired.setdefault(types, {}) if self._caches else {}
+        ids = [(source.id, target.id) for source, target in pairs]
         missing = {
-            (source.id, target.id, types): (source, target)
-            for source, target in pairs
-            if not (is_new(source) or is_new(target) or (source.id, target.id, types) in known)
+            pair: ends
+            for pair, ends in zip(ids, pairs, strict=True)
+            if len(pair[0]) == ID_BYTES == len(pair[1]) and pair not in known
         }
         if self._caches:
             self._elements.weigh(len(missing))
         if missing:
-            known |= await (
+            found = await (
                 self._of_any_type(missing) if types is None else self._of_types(missing, types)
             )
-        found: list[list[Relationship]] = []
-        for source, target in pairs:
-            stored = known.get((source.id, target.id, types), ())
-            if some := [*stored, *self._changes.new_between(source, target)]:
-                some = [it for it in some if not it.deleted and (types is None or it.type in types)]
-            found.append(some)
-        return found
+            known |= dict.fromkeys(missing, ())
+            known |= found
+        new = self._changes.new_between(ids)
+        return [
+            [it for it in (*stored, *own) if not it.deleted and (types is None or it.type in types)]
+            if stored or own
+            else []
+            for stored, own in zip(map(known.get, ids, repeat(())), new, strict=True)
+        ]
 
     async def _of_types(
-        self, pairs: dict[_Pair, tuple[Node, Node]], types: tuple[str, ...]
-    ) -> dict[_Pair, list[Relationship]]:
-        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
-        ends = [(source, target) for source, target, _ in pairs]
+        self, pairs: dict[Pair, tuple[Node, Node]], types: tuple[str, ...]
+    ) -> dict[Pair, list[Relationship]]:
+        found: dict[Pair, list[Relationship]] = {}
         for label in dict.fromkeys(filter(self._is_label, types)):
-            for (source, target), edges in (
-                await self._snapshot_reader.between(ends, label)
-            ).items():
-                pair = source, target, types
-                found[pair] += [
+            for pair, edges in (await self._snapshot_reader.between(list(pairs), label)).items():
+                found.setdefault(pair, []).extend(
                     self._elements.relationship(it, label, *pairs[pair]) for it in edges
-                ]
+                )
         return found
 
     async def _of_any_type(
-        self, pairs: dict[_Pair, tuple[Node, Node]]
-    ) -> dict[_Pair, list[Relationship]]:
-        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
-        sources = list(dict.fromkeys(source for source, _, _ in pairs))
-        if not sources:
-            return found
+        self, pairs: dict[Pair, tuple[Node, Node]]
+    ) -> dict[Pair, list[Relationship]]:
+        found: dict[Pair, list[Relationship]] = {}
+        sources = list(dict.fromkeys(source for source, _ in pairs))
         hop = Hop(direction="out", labelled=True)
         async for links in self._snapshot_reader.adjacent(sources, hop, PAGE_MAX):
             for near, far, edge, label in _each_of(links):
-                if (pair := (near, far, None)) in pairs:
-                    found[pair].append(self._elements.relationship(edge, label, *pairs[pair]))
+                if (pair := (near, far)) in pairs:
+                    relationship = self._elements.relationship(edge, label, *pairs[pair])
+                    found.setdefault(pair, []).append(relationship)
         return found
 
 

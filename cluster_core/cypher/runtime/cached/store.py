@@ -115,6 +115,7 @@ class CachedStore:
     count = _forwarded(Store.count)
     count_by_label = _forwarded(Store.count_by_label)
     seek = _forwarded(Store.seek)
+    key_owners = _forwarded(Store.key_owners)
     by_digest = _forwarded(Store.by_digest)
     stored_nodes = _forwarded(Store.stored_nodes)
     by_integer_id = _forwarded(Store.by_integer_id)
@@ -135,6 +136,9 @@ class CachedStore:
 
     create_node = _forwarded(Store.create_node)
     create_relationship = _forwarded(Store.create_relationship)
+    create_nodes = _forwarded(Store.create_nodes)
+    create_relationships = _forwarded(Store.create_relationships)
+    set_all_properties = _forwarded(Store.set_all_properties)
     set_properties = _forwarded(Store.set_properties)
     count_ignored = _forwarded(Store.count_ignored)
     set_labels = _forwarded(Store.set_labels)

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
+from itertools import compress
 from typing import Final
 
 import numpy as np
@@ -156,6 +157,9 @@ class Connect(Stage):
         if found is None:
             found = await self._by_pairs(wanted)
 
+        if not found:
+            return
+
         def joining(row: Row) -> list[Relationship]:
             between = found.get((row[way.near].id, row[way.far].id), [])
             walked = way.walked(row) if between else ()
@@ -166,12 +170,15 @@ class Connect(Stage):
 
     async def _by_pairs(self, wanted: Collection[_Pair]) -> dict[_Pair, list[Relationship]]:
         store, direction = self.run.store, self.way.direction
-        asked = [(pair, pair[::-1] if direction == "in" else pair) for pair in wanted]
+        asked = list(wanted)
+        ends = [pair[::-1] for pair in asked] if direction == "in" else asked.copy()
         if direction == "both":
-            asked += [(pair, pair[::-1]) for pair in wanted if pair[0] != pair[1]]
-        ends = [(store.node(source), store.node(target)) for _, (source, target) in asked]
+            asked += [pair for pair in wanted if pair[0] != pair[1]]
+            ends += [pair[::-1] for pair in asked[len(ends) :]]
+        node = store.node
+        between = await store.between([(node(a), node(b)) for a, b in ends], self.way.types)
         found: dict[_Pair, list[Relationship]] = {}
-        for (pair, _), some in zip(asked, await store.between(ends, self.way.types), strict=True):
+        for pair, some in compress(zip(asked, between, strict=True), between):
             found.setdefault(pair, []).extend(some)
         return found
 

@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, repeat
 from typing import Final
 
 from cluster_core.cypher.property_values import lookup_key, values_key
 from cluster_core.cypher.runtime.batches import RowBatch
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, Row, Rows
+from cluster_core.cypher.runtime.operators.column_writes import are_plain, create_all, is_worthwhile
 from cluster_core.cypher.runtime.operators.expand import make_paths
 from cluster_core.cypher.runtime.operators.updates import (
     Creation,
     OrderedStage,
     Settings,
-    are_plain,
     create,
     end_node,
     maps_of,
 )
 from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, batched, flow_batches, prefetch
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Node
 from cluster_core.graph.model.values import Value
 
 __all__ = ["KeyedMerge", "Merge"]
@@ -89,6 +89,8 @@ class KeyedMerge(Merge):
     is_undirected: bool
     tag: int
     """The slot in which a match holds the index of its row."""
+    by_columns: bool = False
+    """All rows may create their element first, and then run ``ON CREATE`` and ``ON MATCH``."""
 
     async def _merge(self, rows: Rows) -> None:
         passing = self.run.passing_bytes
@@ -103,7 +105,10 @@ class KeyedMerge(Merge):
         unmatched = [row for index, row in enumerate(rows) if index not in found]
         await self.on_create.load(run, unmatched)
         columns = [await maps_of(it, run, unmatched) for _, it in self.creation.elements]
-        is_checked = all([await are_plain(run, column) for column in columns])
+        is_checked = all([not column or await are_plain(run, column) for column in columns])
+        by_columns = self.by_columns and is_checked and is_worthwhile(rows)
+        if by_columns and await self._merge_columns(rows, found, unmatched, columns[0]):
+            return len(rows)
         maps = zip(*columns, strict=True)
         created: dict[Hashable, Row] = {}
         for index, row in enumerate(rows):
@@ -123,6 +128,48 @@ class KeyedMerge(Merge):
             if run.work > PAUSE_AFTER:
                 await run.pause()
         return len(rows)
+
+    async def _merge_columns(
+        self, rows: Rows, found: dict[int, Rows], unmatched: Rows, maps: list[Datum]
+    ) -> bool:
+        """Return False, without a write, if the ends of some row are no live nodes."""
+        run, ((new, _),) = self.run, self.creation.elements
+        if (keys := self._keys(unmatched, maps)) is None:
+            return False
+        places = range(len(keys))
+        first = dict(zip(reversed(keys), reversed(places), strict=True))
+        creating, repeating = unmatched, list[int]()
+        if len(first) < len(keys):
+            repeating = [at for at in places if first[keys[at]] != at]
+            kept = sorted(first.values())
+            creating, maps = [unmatched[at] for at in kept], [maps[at] for at in kept]
+        if creating and not await create_all(run, new, creating, maps):
+            return False
+        for at in repeating:
+            unmatched[at][new.slot] = unmatched[first[keys[at]]][new.slot]
+        merged = rows
+        if found:
+            merged = [it for index, row in enumerate(rows) for it in found.get(index) or (row,)]
+        await self.on_create.apply(run, creating)
+        if self.on_match.groups:
+            created = set(map(id, creating))
+            for matches in batched([row for row in merged if id(row) not in created]):
+                await self.on_match.apply(run, matches)
+        self.rows += merged
+        return True
+
+    def _keys(self, rows: Rows, maps: list[Datum]) -> list[Hashable] | None:
+        columns: list[Iterable[Hashable]] = []
+        if names := self.names[0]:
+            columns.append(map(values_key, maps, repeat(names)))
+        if self.bound:
+            ends = [row[slot] for slot in self.bound for row in rows]
+            if not {Node}.issuperset(map(type, ends)):
+                return None
+            ids = [end.id for end in ends]
+            pairs = zip(ids[: len(rows)], ids[len(rows) :], strict=True)
+            columns.append(map(frozenset, pairs) if self.is_undirected else pairs)
+        return list(zip(*columns, strict=True)) if columns else [()] * len(rows)
 
     async def _matches_by_row(self, rows: Rows) -> dict[int, Rows]:
         for index, row in enumerate(rows):

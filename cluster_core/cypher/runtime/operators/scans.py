@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
-from itertools import product
+from itertools import compress, product
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import Digest
@@ -15,6 +15,7 @@ from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
+from cluster_core.cypher.runtime.operators.column_writes import is_worthwhile
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
@@ -221,6 +222,10 @@ class Seek(Stage):
     values: list[Evaluator]
     lists: tuple[bool, ...]
     """For each value, True if it is the list of an ``IN``."""
+    exact: int | None = None
+    """If set, a long batch may look up a unique key without loading the nodes. It then sets this
+    slot, so that the next filter skips its condition.
+    """
 
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
@@ -232,6 +237,9 @@ class Seek(Stage):
         keys = zip(rows, zip(*columns, strict=True), strict=True)
         if not any(self.lists) and len(columns) <= _SHORT_KEY_MAX and all(map(are_short, columns)):
             await run.spend(2 * len(columns) * len(rows))
+            if (joined := await self._by_keys(rows, columns)) is not None:
+                yield joined
+                return
             for batch in await self._found(list(keys)):
                 yield batch
             return
@@ -254,6 +262,17 @@ class Seek(Stage):
                 asking, asked_bytes = [], 0
         for batch in await self._found(asking):
             yield batch
+
+    async def _by_keys(self, rows: Rows, columns: list[list[Datum]]) -> Rows | None:
+        slot, exact, store = self.slot, self.exact, self.run.store
+        if exact is None or self.run.is_prefetching or not is_worthwhile(rows):
+            return None
+        if (nodes := await store.key_owners(self.labels, self.names, columns)) is None:
+            return None
+        joined = list(map(list.copy, compress(rows, nodes)))
+        for row, node in zip(joined, filter(None, nodes), strict=True):
+            row[slot], row[exact] = node, True
+        return joined
 
     async def _unwound(
         self, keys: Iterable[tuple[Row, tuple[Datum, ...]]]

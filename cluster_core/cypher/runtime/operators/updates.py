@@ -7,7 +7,7 @@ sees a row.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from itertools import chain, repeat
+from itertools import repeat
 from operator import itemgetter
 from typing import Final, NamedTuple, cast
 
@@ -15,7 +15,9 @@ from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelatio
 from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.elements import properties_of
+from cluster_core.cypher.logical.dependencies import Independence
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
@@ -26,6 +28,12 @@ from cluster_core.cypher.runtime.context import (
     size_of,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.column_writes import (
+    are_plain,
+    assign_all,
+    create_all,
+    is_worthwhile,
+)
 from cluster_core.cypher.runtime.operators.expand import make_paths
 from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.pipeline import (
@@ -34,12 +42,13 @@ from cluster_core.cypher.runtime.pipeline import (
     batched,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
+from cluster_core.errors import TooLarge
 from cluster_core.graph.model.float_lists import is_vector
 from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.values import Value
 
 _CHANGE_WORK: Final = 10
-_PLAIN_KEYS_MAX: Final = 32
+_KEYS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,8 +74,11 @@ class Creation:
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         for new, evaluator in self.elements:
             maps = await maps_of(evaluator, run, rows)
-            is_checked = await are_plain(run, maps)
+            is_checked = await are_plain(run, maps, nulls=not self.merging)
             names = self.dynamic.get(new.slot)
+            by_columns = is_checked and names is None and is_worthwhile(rows)
+            if by_columns and await create_all(run, new, rows, maps):
+                continue
             for row, given in zip(rows, maps, strict=True):
                 named = new if names is None else _named(new, await names.value(run, row))
                 create(run, named, row, given if is_checked else self.checked(run, new, given))
@@ -111,15 +123,6 @@ def _named(new: NewNode | NewRelationship, values: list[Datum]) -> NewNode | New
 
 async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows) -> list[Datum]:
     return [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
-
-
-async def are_plain(run: ExecutionContext, maps: list[Datum]) -> bool:
-    """Return True if all are short maps of short values without nulls, which need no checks."""
-    if set(map(type, maps)) != {dict} or max(map(len, maps)) > _PLAIN_KEYS_MAX:
-        return False
-    values = list(chain.from_iterable(map(dict.values, maps)))
-    await run.spend(len(values) // 8)
-    return are_short(values) and None not in values
 
 
 def create(
@@ -192,56 +195,66 @@ def grouped(settings: list[Setting]) -> list[list[Setting]]:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The items of a ``SET``. They run row by row, so ``SET n.count = n.count + 1`` counts all."""
+    """The items of a ``SET``. Each row sees the earlier ones, so ``n.count + 1`` counts all."""
 
     groups: list[list[Setting]]
     slots: list[int]
     """The slots that the items reference. Their records are loaded for all rows at once."""
-    is_columnar: bool = False
-    """There is one group of property assignments, with constant keys. Its values allocate nothing
-    and do not read the graph, so they may be evaluated for all rows before the first write.
-    """
+    independence: Independence | None = None
+    """The condition under which each group may run for all rows before the next one starts."""
     row_orders: tuple[RowOrder, ...] = ()
     """For each write group that the items belong to."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
-        if self.groups:
-            await self.load(run, rows)
-            if self.is_columnar and len(rows) > 1 and await self._apply_columns(run, rows):
-                return
+        if not self.groups:
+            return
+        await self.load(run, rows)
+        if not (is_worthwhile(rows) and self._are_independent(rows)):
             for row in rows:
                 await self.apply_to(run, row)
+            return
+        for group in self.groups:
+            passing = run.passing_bytes
+            is_done = await self._apply_columns(group, run, rows)
+            run.passing_bytes = passing
+            for row in () if is_done else rows:
+                await self.apply_to(run, row, [group])
 
-    async def _apply_columns(self, run: ExecutionContext, rows: Rows) -> bool:
+    def _are_independent(self, rows: Rows) -> bool:
+        if self.independence is None:
+            return False
+        if self.independence == "always" and not self.row_orders:
+            return True
+        subjects = {cast("Slot", group[0].change.subject).index for group in self.groups}
+        return all(len({id(row[slot]) for row in rows}) == len(rows) for slot in subjects)
+
+    async def _apply_columns(self, group: list[Setting], run: ExecutionContext, rows: Rows) -> bool:
         """Return False, without a write, if any row needs the checks of :meth:`apply_to`."""
-        (group,) = self.groups
-        keys = [cast("str", it.key) for it in group]
-        values = [cast("Evaluator", it.value) for it in group]
-        try:
-            subjects = await group[0].subject.column(run, rows)
-            maps = await PropertyMap(keys, values).column(run, rows)
-        except CypherError:
-            return False
+        change, subject, _, value = group[0]
+        if isinstance(change, SetProperty):
+            keys, values = [it.key for it in group], [it.value for it in group]
+            if len(group) > _KEYS_MAX or None in values or set(map(type, keys)) != {str}:
+                return False
+            value = PropertyMap(cast("list[str]", keys), cast("list[Evaluator]", values))
+        subjects = await subject.column(run, rows)
         are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
-        if not (are_live and await are_plain(run, maps)):
+        if isinstance(change, SetLabels) or value is None or not are_live:
             return False
-        for row, subject, given in zip(rows, subjects, maps, strict=True):
-            properties = given
-            for order in self.row_orders:
-                properties = order.properties(run, row, subject, properties)
-            if run.store.set_properties(subject, properties):
-                run.work += size_of(subject) // 128
-            run.work += _CHANGE_WORK
-            if run.work > PAUSE_AFTER:
-                await run.pause()
-        return True
+        try:
+            maps = await value.column(run, rows)
+        except (CypherError, TooLarge):
+            return False
+        replaces = not isinstance(change, SetProperty) and change.replace
+        return await assign_all(run, rows, subjects, maps, self.row_orders, replaces=replaces)
 
     async def load(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for slot in self.slots for row in rows)
 
-    async def apply_to(self, run: ExecutionContext, row: Row) -> None:
+    async def apply_to(
+        self, run: ExecutionContext, row: Row, groups: list[list[Setting]] | None = None
+    ) -> None:
         passing = run.passing_bytes
-        for group in self.groups:
+        for group in groups or self.groups:
             try:
                 await _set(group, run, row, self.row_orders)
             except CypherError as error:

@@ -19,7 +19,7 @@ from cluster_core.coordinator.statements.writes import write_overlay
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.planner import queries
 from cluster_core.cypher.runtime.context import ExecutionContext
-from cluster_core.cypher.runtime.operators import expand
+from cluster_core.cypher.runtime.operators import column_writes, expand
 from cluster_core.scan import pairs
 from cluster_core.scan.scatter_gather import ScatterGather
 from tests.cluster_core.cypher.runtime.test_shared_values import spy
@@ -53,6 +53,7 @@ class Writer:
             f"{it}.log = coalesce({it}.log, []) + r.i",
             f"{it} += r.map",
             "h.v = r.i",
+            f"{it}.w = COUNT {{ {self.pick(['(h)-[:T]-()', '(:A {v: 1})', '(:C)'])} }}",
         ]
         return self.pick(changes + [f"{it}:{self.pick('BC')}"] * (it[0] != "e"))
 
@@ -116,7 +117,7 @@ def row_by_row():
     with (
         patch.multiple(Dependencies, **decisions),
         patch.object(queries, "prefetch_plan", lambda *_: ()),
-        patch.object(queries, "_is_columnar", lambda *_: False),
+        patch.object(Dependencies, "independence", lambda *_: None),
         patch.object(expand.ExpandJoin, "_candidates", expand.Expand._candidates),
     ):
         yield
@@ -161,7 +162,8 @@ async def test_batches_write_what_single_rows_would(seed):
             ]
             with row_by_row():
                 expected = await outcome(node, f"{text} // planned apart", rows)
-            assert await outcome(node, text, rows) == expected, f"{text} with {rows}"
+            with patch.object(column_writes, "ROWS_MIN", random.choice([2, 2, 33])):
+                assert await outcome(node, text, rows) == expected, f"{text} with {rows}"
 
 
 LOAD = "UNWIND range(1, $n) AS i "

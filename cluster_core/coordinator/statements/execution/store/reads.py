@@ -16,6 +16,7 @@ from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.store import IndexQuery, Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.records import VERTEX
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy
 
 __all__ = ["StoreReads", "with_own_ends"]
@@ -49,6 +50,11 @@ class StoreReads(StoreBase):
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
     ) -> list[list[Node]]:
         return await self._overlay.seek(labels, names, wanted)
+
+    async def key_owners(
+        self, labels: tuple[str, ...], names: tuple[str, ...], columns: Sequence[Sequence[Value]]
+    ) -> list[Node | None] | None:
+        return await self._overlay.key_owners(labels, names, columns)
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
         named = self.cids.named

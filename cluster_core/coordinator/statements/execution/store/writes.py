@@ -13,6 +13,7 @@ from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
 from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.store import PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.model.values import Value
 
@@ -32,6 +33,19 @@ class StoreWrites(StoreReads):
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
     ) -> bool:
         return self.changes.set_properties(element, properties, replace=replace)
+
+    def create_nodes(self, labels: Iterable[str], maps: PlainMaps) -> list[Element] | None:
+        return self.changes.create_nodes(labels, maps)
+
+    def create_relationships(
+        self, type: str, sources: list[Node], targets: list[Node], maps: PlainMaps
+    ) -> list[Element] | None:
+        return self.changes.create_relationships(type, sources, targets, maps)
+
+    def set_all_properties(
+        self, elements: list[Element], maps: PlainMaps, *, replace: bool
+    ) -> bool:
+        return self.changes.set_all_properties(elements, maps, replace=replace)
 
     def set_labels(
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
