@@ -7,6 +7,7 @@ On a sharded cache, that plan may start by sending a fragment to other servers, 
 
 Texts that differ only in lifted literals (``parser/literals.py``) are copies of one *template*, and
 share its plans. A copy runs another template if its plan should depend on a value after all.
+A statement whose rules have asked about its parameters runs the *variant* for their answers.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import math
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from copy import copy
 from functools import cached_property, partial
 from typing import Final, TypeVar
@@ -43,6 +44,7 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.logical.assumptions import Answer, Assumptions, Question
 from cluster_core.cypher.logical.fragments import Split, split_of
 from cluster_core.cypher.logical.node_usage import node_usage
 from cluster_core.cypher.logical.rewriter import rewrite
@@ -56,8 +58,10 @@ from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statem
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.runtime.cached.fragments import answer_of
+from cluster_core.cypher.runtime.cached.reconsideration import CacheIsBetter, Reconsideration
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.expressions.folding import Folder
 from cluster_core.cypher.runtime.pipeline import flow
 from cluster_core.cypher.runtime.result import ResultBuffer
 from cluster_core.cypher.statements import Access, Program, Table
@@ -84,6 +88,7 @@ _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
 _LIFTED_DIVISOR: Final = 10
 """A lifted literal takes so many times less time and memory than a parsed one."""
+_SPECIALIZED_MAX: Final = 24
 _ALGORITHMS: Final = ("algo.", "gds.")
 _DYNAMIC: Final = "\0dynamic"
 
@@ -157,7 +162,7 @@ async def run_fragment(
     parameters = decode_parameters(request.parameters)
     run = ExecutionContext(store, parameters, functions, governor, limits)
     try:
-        return await program.run_piece(request, run)
+        return await (await program.specialized(run)).run_piece(request, run)
     except CypherError as error:
         return FragmentAnswer(Failure.of(error))
     except TooLarge as error:
@@ -249,10 +254,10 @@ class _QueryProgram:
         self.review = review(query, self._info, text)
         starts_with_only_write = self._query.writes and self._starts_with_only_write()
         self.node_usage = node_usage(self._query, self._info)
-        rewrite(self._query, self._info)
-        self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
-        self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
-        """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
+        self._rewrite(Assumptions())
+        self._syntax = None if self._folder is None else query
+        self._specialized: dict[Hashable, _QueryProgram] = {}
+        """The variants by their answers. All copies and variants share the dictionary."""
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = self._info.reads_files and mode != "explain"
@@ -260,6 +265,38 @@ class _QueryProgram:
         self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
         self.may_batch = self.in_transactions or (self.access == "write" and starts_with_only_write)
+
+    def _rewrite(self, known: Assumptions) -> None:
+        rewrite(self._query, self._info, known)
+        self._answers, self._folder = known.answers, Folder(known.open) if known.open else None
+        self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
+        self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
+        """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
+        self._splits: list[Split | None] = []
+
+    async def specialized(self, run: ExecutionContext) -> _QueryProgram:
+        """Return the variant that may assume what the parameters of ``run`` answer."""
+        program = self
+        while program._folder is not None:  # answers may raise further questions
+            answers = {**program._answers, **program._folder.answers(run)}
+            if (variant := self._specialized.get(key := tuple(answers.values()))) is None:
+                variant = await self._planning(partial(self._rewritten_with, answers))
+                if len(self._specialized) >= _SPECIALIZED_MAX:
+                    del self._specialized[next(iter(self._specialized))]
+                self._specialized[key] = variant
+            program = variant
+        if program._literals is not self._literals:
+            program = copy(program)
+            program._literals, program._lifted = self._literals, self._lifted
+        return program
+
+    def _rewritten_with(self, answers: dict[Question, Answer]) -> _QueryProgram:
+        assert self._syntax is not None
+        variant = copy(self)
+        variant._query, variant._info = bind_statement(self._syntax)
+        variant._info.has_element_parameters = self._info.has_element_parameters
+        variant._rewrite(Assumptions(answers))
+        return variant
 
     def _starts_with_only_write(self) -> bool:
         """Test for a leading procedure that may batch. No row then has an outdated element."""
@@ -317,14 +354,30 @@ class _QueryProgram:
         *,
         stream: bool = False,
     ) -> Table:
+        parameters = {**parameters, **self._lifted} if self._lifted else parameters
+        if self._mode != "explain":
+            self._require(parameters)
+        program = self
+        if self._folder is not None:
+            run = ExecutionContext(store, parameters, function_context, governor, self.limits)
+            with closing(run):
+                program = await self.specialized(run)
+        return await program._run(store, parameters, function_context, governor, stream=stream)
+
+    async def _run(
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        function_context: FunctionContext,
+        governor: ResourceGovernor,
+        *,
+        stream: bool,
+    ) -> Table:
         async def run_keeping(kept: Collection[int]) -> Table:
             program = await self.keeping(kept, function_context.database)
             return await program.run(store, parameters, function_context, governor, stream=stream)
 
         columns = list(self.columns)
-        parameters = {**parameters, **self._lifted} if self._lifted else parameters
-        if self._mode != "explain":
-            self._require(parameters)
         stats = await self._statistics(store)
         if self._searched and stats and (skewed := self._skewed_sites(stats)):
             return await run_keeping(skewed)
@@ -339,7 +392,15 @@ class _QueryProgram:
         run, may_scatter = start(), True
         cost = await self._cost_for_cache(store, stats, plan)
         overlaid = await self._overlaid(store, stats, plan) if plan.savings else ()
-        while cost is not None and (view := await store.columns(cost, plan.properties, run.spend)):
+        view = None if cost is None else await store.columns(cost, plan.properties, run.spend)
+        if view is None and self._may_start_again(store):
+            run.on_pause = Reconsideration(store, plan.properties)
+            try:
+                return await self._first_part(plan, run, columns, stream=stream)
+            except CacheIsBetter as better:
+                run, cost = start(), better.cost
+                view = await store.columns(cost, plan.properties, run.spend)
+        while view is not None and cost is not None:
             budget = view.generation.file.budget
             view.limit_batches(run.batch_rows)
             run.view, run.store = view, CachedStore(store, view)
@@ -363,9 +424,14 @@ class _QueryProgram:
                 if run.view is None or not (is_distributed and _exceeds_memory(error)):
                     raise
                 run, may_scatter = start(), False  # received rows take more memory than cached ones
+                view = await store.columns(cost, plan.properties, run.spend)
         if overlaid:
             plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
         return await self._first_part(plan, run, columns, stream=stream)
+
+    def _may_start_again(self, store: Store) -> bool:
+        is_pure = not (self._query.writes or self._info.procedures or self._info.reads_files)
+        return is_pure and self._info.graphs > 0 and not isinstance(store, CachedStore)
 
     async def _explain(
         self, store: Store, stats: GraphStatistics | None, parameters: Mapping[str, Datum]
@@ -391,9 +457,11 @@ class _QueryProgram:
             explained_access="write" if self._query.writes else "read",
         )
 
-    @cached_property
+    @property
     def _split(self) -> Split | None:
-        return split_of(self._query, self._info)
+        if not self._splits:
+            self._splits.append(split_of(self._query, self._info))
+        return self._splits[0]
 
     def _split_at(self, cost: float) -> Split | None:
         return self._split if max(cost, 0) >= SCATTERED_COST_MIN else None
@@ -432,6 +500,7 @@ class _QueryProgram:
             usage.plan = plan.outline
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
+        run.on_pause = None  # a row may have reached the client
         if table.has_more:
             return replace(table, rest=parts)
         await anext(parts, None)

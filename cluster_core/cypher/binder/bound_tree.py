@@ -80,7 +80,6 @@ class SemiJoin:
     """A match of a query graph is needed only if one of these patterns of subqueries has one."""
 
     patterns: list[Graph]
-    """One without nodes tests the parameters: if it holds, every node is a candidate."""
     reads: set[int]
     """The slots that they read but do not bind."""
     proves: Expression | None

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple, TypeAlias
 
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.demand import Demand, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.operators import Operator, Query
@@ -21,6 +22,7 @@ class Context(NamedTuple):
     """The statement or subquery that the branch belongs to. Its consumer reads the columns."""
     demand: Demand
     """How that consumer uses the rows."""
+    known: Assumptions
     follows_write: bool = False
     """The statement may have written before the branch starts, so elements may be deleted."""
     follows_order: bool = False

@@ -48,6 +48,8 @@ class ExplainFormatter:
                 return "null" if value is None else repr(value)
             case tree.Property(subject, key):
                 return f"{self.of(subject)}.{key}"
+            case tree.Subscript(subject, index):
+                return f"{self.of(subject)}[{self.of(index)}]"
             case tree.HasLabels(subject, labels) | tree.HasDynamicLabels(subject, labels):
                 return f"{self.of(subject)}:{_labels(labels) or 'any node'}"
             case tree.Binary(operator, left, right):

@@ -16,6 +16,7 @@ from cluster_core.cypher.logical.analysis import (
     references,
     writes,
 )
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context, Rule
 from cluster_core.cypher.logical.demand import Demand, demand_at_end
 from cluster_core.cypher.logical.fallibility import can_raise
@@ -26,10 +27,11 @@ from cluster_core.cypher.logical.rules import RULES
 __all__ = ["rewrite"]
 
 
-def rewrite(query: Query, info: StatementInfo) -> None:
+def rewrite(query: Query, info: StatementInfo, known: Assumptions) -> None:
     """Rewrite a statement in place, and bring ``info`` up to date."""
     stabilize_pages(query, info)
-    context = Context(info, query, demand_at_end(query), query.writes and len(query.branches) > 1)
+    follows_write = query.writes and len(query.branches) > 1
+    context = Context(info, query, demand_at_end(query), known, follows_write)
     if info.has_guards:
         _apply(_isolate_guards, context)
     for rule in RULES.values():
@@ -64,7 +66,7 @@ def _apply(rule: Rule, context: Context) -> None:
         for operator in branch if len(info.queries) > 1 else ():
             has_written |= writes(operator)
             for query, demand in _subqueries(operator):
-                _apply(rule, Context(info, query, demand, has_written, has_order))
+                _apply(rule, Context(info, query, demand, context.known, has_written, has_order))
             has_order |= gives_order(operator)
 
 

@@ -291,6 +291,15 @@ class Case(Expression):
     results: list[Expression]
     otherwise: Expression | None
 
+    @staticmethod
+    def condition_for(test: Expression, subject: Expression) -> Expression:
+        """Substitute ``subject`` in one of the tests. A right operand may have its own."""
+        if isinstance(test, Binary):
+            return replace(test, left=subject)
+        if isinstance(test, CaseSubject):
+            return subject
+        return test.rebuilt(lambda part: Case.condition_for(part, subject))
+
 
 @dataclass(slots=True)
 class Comprehension(Expression):

@@ -170,7 +170,7 @@ class AccessPaths:
         if slot == self._anchor:
             return self._search(scan._replace(keys=()), rows)
         for identified in facts.identified:
-            if self._is_known(identified.needs, unbound):
+            if self._is_known(identified.needs, unbound) and not (link and identified.by_identity):
                 count = self._ids(identified)
                 find = Find(slot, link, "cid", scan.labels, [], identified)
                 return Access(find, rows * count * self.costs.look_up, count)

@@ -18,7 +18,7 @@ from cluster_core.cypher.parser.expressions import (
     Parameter,
 )
 from cluster_core.cypher.planner.conditions import Compared, Facts
-from cluster_core.cypher.planner.sniffing import KeyDegree, ListLength, ParameterTest, Probe
+from cluster_core.cypher.planner.sniffing import KeyDegree, ListLength, Probe
 from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
 from cluster_core.scan.plan import Comparison
 
@@ -58,11 +58,6 @@ class Estimates:
     def _factor(self, probe: Probe) -> float:
         factors = self._graph_stats.factors
         return 1.0 if factors is None else factors.setdefault(probe, 1.0)
-
-    def holds(self, test: Expression) -> bool | None:
-        """Return whether a parameter test is true in every run of the plan, if that is known."""
-        factor = self._factor(ParameterTest(repr(test), test))
-        return None if factor == 1 else factor > 1
 
     def items(self, source: Expression | None) -> float:
         """Estimate the length of a list."""

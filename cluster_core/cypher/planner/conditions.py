@@ -111,6 +111,8 @@ class Identified(NamedTuple):
     condition: Condition
     by_id: bool = False
     """The function is ``id()``, so the values may be integer ids."""
+    by_identity: bool = False
+    """The condition is ``n = value`` instead, for a variable."""
 
 
 class JoinKey(NamedTuple):
@@ -261,6 +263,9 @@ class Pattern:
             case Property(Slot(slot), key) if slot not in needs and operator in _OPERATORS:
                 compared = Compared(key, _OPERATORS[operator], value, needs, condition)
                 self.facts[slot].compared.append(compared)
+            case Slot(slot) if operator == "=" and isinstance(value, Slot) and slot not in needs:
+                identified = Identified(value, False, needs, condition, by_identity=True)
+                self.facts[slot].identified.append(identified)
             case Call("elementid" | "id" as name, [Slot(slot)]) if slot not in needs:
                 # id() equals another id() exactly; a property map is left to the filter.
                 if operator in ("=", "IN") and (name == "elementid" or is_id(value)):

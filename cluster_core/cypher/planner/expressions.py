@@ -129,20 +129,11 @@ def _terms(labels: expressions.Labels | str) -> int:
 
 def _case_of(subject: Expression, case: expressions.Case, builder: PlanBuilder) -> Evaluator:
     slot = Slot(builder.statement.slot())
-    conditions = [_test_of(slot, test) for test in case.conditions]
+    conditions = [case.condition_for(test, slot) for test in case.conditions]
     if is_id(subject, builder.statement.id_aliases):
         builder.statement.id_aliases.add(slot.index)
     rest = evaluator_of(replace(case, subject=None, conditions=conditions), builder)
     return evaluators.Prepared([(slot.index, evaluator_of(subject, builder))], rest)
-
-
-def _test_of(subject: Slot, test: Expression) -> Expression:
-    """Substitute ``subject`` in a test of its ``CASE``. A right operand may have its own."""
-    if isinstance(test, expressions.Binary):
-        return replace(test, left=subject)
-    if isinstance(test, expressions.CaseSubject):
-        return subject
-    return test.rebuilt(partial(_test_of, subject))
 
 
 def _lazy(expression: Expression, parts: dict[int, Evaluator]) -> Evaluator | None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from cluster_core.cypher.binder.bound_tree import Graph
 from cluster_core.cypher.planner.cached_patterns import CachedGraphPlanner
-from cluster_core.cypher.planner.optional_filters import specialized
 from cluster_core.cypher.planner.or_expansion import plan_alternatives
 from cluster_core.cypher.planner.patterns import GraphPlanner, Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
@@ -20,7 +19,6 @@ def plan_graph(
     if graph.selector is not None:
         plan_selection(graph, graph.selector, builder, plan_graph)
         return Supply()
-    graph = specialized(graph, builder.statement.estimates)
     if graph.semi_joins and (supply := plan_from_subquery(graph, builder, demand, plan_graph)):
         return supply
     if not merging and plan_alternatives(graph, builder, demand, _plan_in_order):

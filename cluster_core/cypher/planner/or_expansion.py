@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match
-from cluster_core.cypher.binder.expressions import conjuncts, slots_of, substituted
+from cluster_core.cypher.binder.expressions import conjuncts, slots_of
 from cluster_core.cypher.logical.analysis import is_barrier, nested_in
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser.expressions import (
@@ -21,8 +21,6 @@ from cluster_core.cypher.parser.expressions import (
     Connective,
     Expression,
     ListOf,
-    Quantifier,
-    Slot,
 )
 from cluster_core.cypher.planner.conditions import Pattern
 from cluster_core.cypher.planner.expressions import evaluator_of
@@ -87,9 +85,6 @@ def _alternatives(condition: Expression) -> list[Expression]:
     match condition:
         case Prefilter(tested):
             return _alternatives(tested)
-        case Quantifier("any", Slot(own), ListOf(items), test) if not nested_in([condition]):
-            each = [substituted(test, {own: item}) for item in items[: _ALTERNATIVES_MAX + 1]]
-            return [alternative or condition for alternative in each]
         case Connective("OR" | "XOR", operands):
             return [alternative for operand in operands for alternative in _alternatives(operand)]
         case Binary("IN", item, ListOf(items) as listed) if slots_of(listed) - slots_of(item):

@@ -13,14 +13,13 @@ from typing import Any, Final, NamedTuple
 from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
 from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
 from cluster_core.cypher.logical.analysis import is_volatile
-from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.logical.paging import is_one_element
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.access_paths import STORE_COSTS, Find
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.joins import plan_hash_join, plan_union
+from cluster_core.cypher.planner.joins import plan_hash_join, plan_lookup, plan_union
 from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
@@ -331,14 +330,8 @@ class GraphPlanner:
         builder, slot, facts = self.builder, find.slot, self.pattern.facts[find.slot]
         noun = "Relationship" if find.link else "Node"
         if find.identified is not None:
-            it = find.identified
-            cids = evaluator_of(it.value, builder)
-            is_prefilter = isinstance(it.condition.expression, Prefilter)
-            stage = partial(scans.ByCid, slot, find.of, cids, it.several, it.by_id, is_prefilter)
-            builder.add(
-                f"{noun}ByCid", self.formatter.of(it.condition.expression), stage, binds=[slot]
-            )
-            self._drop([it.condition])
+            plan_lookup(find, find.identified, builder)
+            self._drop([find.identified.condition])
         elif self.anchor is None and (order := self._order_of(find)) is not None:
             self.supply = Supply(presorted=(flag := builder.statement.slot()))
             scan = self._ordered_scan(find, order, flag)

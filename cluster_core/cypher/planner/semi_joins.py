@@ -8,13 +8,10 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match, Nested, SemiJoin
-from cluster_core.cypher.logical.parameter_tests import is_parameter_test
 from cluster_core.cypher.parser.expressions import HasLabels, Slot
-from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.conditions import Pattern
-from cluster_core.cypher.planner.optimizer import Move, best_order
-from cluster_core.cypher.planner.optional_filters import specialized
+from cluster_core.cypher.planner.optimizer import best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.rows import Project
@@ -58,7 +55,7 @@ def plan_from_subquery(
     for pattern, branch in zip(join.patterns, branches, strict=True):
         branch.tag = tag
         plan_inner(_binding(pattern, node, graph), branch, _nodes_in(node), plan_graph)
-        builder.rows += branch.rows if pattern.nodes else 0
+        builder.rows += branch.rows
     labels = tuple(Pattern(graph).facts[node].labels)
     pipelines: list[Pipeline] = [branch.operators for branch in branches]
     is_rechecked = join.proves is None
@@ -97,18 +94,14 @@ def _cheapest(
 ) -> _Choice:
     """Price a pattern with its semi-joins, of which ``wanted`` matches are read for each row."""
     estimates = statement.estimates
-    moves = best_order(Pattern(specialized(graph, estimates)), estimates, rows, seeks=False)
+    moves = best_order(Pattern(graph), estimates, rows, seeks=False)
     cost, choices = sum(move.cost for move in moves), []
     for join in graph.semi_joins:
         node, *others = join.reads & graph.declares or (None,)
         binding = next((move for move in moves if node in move.binds), None)
         if others or node is None or binding is None or node not in graph.nodes:
             continue
-        patterns = [pattern for pattern in join.patterns if pattern.nodes]
-        tests = [pattern.conditions[0] for pattern in join.patterns if not pattern.nodes]
-        outcomes = {estimates.holds(test) if is_parameter_test(test) else None for test in tests}
-        if True in outcomes or (None in outcomes and not _scans_label(binding)):
-            continue  # some parameters would make it read more nodes than the written order
+        patterns = join.patterns
         probes = min(binding.rows / DEFAULT_SELECTIVITY, binding.found)
         if probes <= _GAIN_MIN * rows or not _may_price(statement):
             continue
@@ -124,11 +117,6 @@ def _cheapest(
     best = min(choices, key=lambda choice: choice.cost)
     share = 1.0 if wanted is None else min(wanted * rows / max(best.rows, 1), 1.0)
     return best if _GAIN_MIN * best.cost < share * cost else _Choice(cost, best.rows)
-
-
-def _scans_label(move: Move) -> bool:
-    find = move.what
-    return isinstance(find, Find) and find.how == "scan" and not (find.link or find.compared)
 
 
 def _in_order(graph: Graph, rows: float, statement: Statement) -> _Choice:

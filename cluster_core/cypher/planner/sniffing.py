@@ -3,24 +3,19 @@
 The first plan assumes averages, and lists them as *probes*. Each run measures these in a few
 microseconds, as factors that are rounded to a power of ``_STEP``, and takes the variant for them.
 A plan that was made for a leaf or a short list is therefore never used for a hub or a long one.
-
-A parameter test is a probe too, and its variants are correct only for their outcome of the test.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from cluster_core.cypher.logical.parameter_tests import decide
-from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.store import GraphStatistics
 from cluster_core.cypher.values import Datum
 
-__all__ = ["KeyDegree", "ListLength", "ParameterTest", "PlanVariants", "Probe"]
+__all__ = ["KeyDegree", "ListLength", "PlanVariants", "Probe"]
 
 P = TypeVar("P")
 
@@ -60,18 +55,7 @@ class KeyDegree(NamedTuple):
         return _power(degree, self.expected)
 
 
-@dataclass(frozen=True, slots=True)
-class ParameterTest:
-    """Its factor is above 1 if the test is true, below 1 if it is not, and 1 if that is unknown."""
-
-    key: str
-    test: Expression = field(compare=False)
-
-    def power(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int:
-        return {True: 1, False: -1, None: 0}[decide(self.test, parameters)]
-
-
-Probe = ListLength | KeyDegree | ParameterTest
+Probe = ListLength | KeyDegree
 
 
 class PlanVariants(Generic[P]):

@@ -114,6 +114,7 @@ class ExecutionContext:
     """The rows of a page were too many to put into a stable order."""
     is_prefetching = False
     """Lookups must leave their results in the store's cache."""
+    on_pause: Callable[[], Awaitable[None]] | None = None
     value_lookups = 0
     """The number of lookups in value indexes of the column cache."""
     store_cost = 0.0
@@ -212,6 +213,8 @@ class ExecutionContext:
         self.work, self.matcher.unpaused_s = 0, 0.0
         self.scheduler.count(PAUSE_AFTER)
         await give_way()
+        if self.on_pause is not None:
+            await self.on_pause()
 
     async def spend(self, work: int) -> None:
         self.work += work

@@ -17,12 +17,14 @@ from cluster_core.cypher.logical.rules.match_fusion import fuse_matches
 from cluster_core.cypher.logical.rules.outer_join_simplification import simplify_outer_joins
 from cluster_core.cypher.logical.rules.predicate_pushdown import push_predicates
 from cluster_core.cypher.logical.rules.separate_aggregation import aggregate_separately
+from cluster_core.cypher.logical.rules.simplification import simplify
 from cluster_core.cypher.logical.rules.subquery_unnesting import unnest_subqueries
 from cluster_core.cypher.logical.rules.unused_values import remove_unused_values
 
 __all__ = ["RULES"]
 
 RULES: Final[dict[str, Rule]] = {
+    "simplification": simplify,
     "existence_tests": simplify_existence_tests,
     "unused_values": remove_unused_values,
     "outer_join_simplification": simplify_outer_joins,

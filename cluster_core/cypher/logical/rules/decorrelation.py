@@ -3,7 +3,7 @@
 A condition such as ``EXISTS { (a)-->(b {id: 1}) }`` holds only for the nodes ``a`` of its pattern's
 matches. The rule records that as a :class:`SemiJoin` of the pattern that binds ``a``, and
 ``planner/semi_joins.py`` decides by cost on which side to start. The condition may also be that of
-a later filter, and test the result of a ``CALL`` (``subquery_values.py``).
+a later filter, and test the result of a ``CALL`` (``subquery_values.py``) or of ``collect``.
 
 An ``EXISTS`` in any other place, such as under ``NOT``, gets a ``join_node`` for a hash join.
 """
@@ -11,31 +11,38 @@ An ``EXISTS`` in any other place, such as under ``NOT``, gets a ``join_node`` fo
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, islice
+from dataclasses import replace
+from itertools import chain, islice, product
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Nested, SemiJoin
-from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.binder.expressions import conjuncts, is_random, slots_of
 from cluster_core.cypher.logical.analysis import (
     expressions_of,
     is_barrier,
     nested_in,
+    pins_rows,
     slots_bound,
     slots_read,
 )
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import can_raise
-from cluster_core.cypher.logical.operators import Match, Operator, Projection
-from cluster_core.cypher.logical.parameter_tests import is_parameter_test
-from cluster_core.cypher.logical.rules.existence_tests import count_comparison, counted_subquery
+from cluster_core.cypher.logical.operators import (
+    Filter,
+    Match,
+    Operator,
+    Prefilter,
+    Projection,
+    Query,
+)
+from cluster_core.cypher.logical.rules.existence_tests import needed_subquery
 from cluster_core.cypher.logical.subquery_values import later_conditions
 from cluster_core.cypher.parser.expressions import (
     Binary,
     Connective,
-    Constant,
     Expression,
-    Parameter,
-    Quantifier,
+    Slot,
 )
 
 __all__ = ["decorrelate"]
@@ -47,17 +54,21 @@ _LATER_MAX: Final = 8
 
 
 def decorrelate(operators: list[Operator], context: Context) -> list[Operator]:
-    for index, operator in enumerate(operators if len(context.info.queries) > 1 else ()):
-        for subquery in nested_in(expressions_of(operator)):
+    for index, operator in enumerate(operators):
+        has_subqueries = len(context.info.queries) > 1
+        for subquery in nested_in(expressions_of(operator)) if has_subqueries else ():
             graph, imports = _only_pattern(subquery), slots_of(subquery)
             if graph is not None and len(imports) == 1 and imports.issubset(graph.nodes):
                 (subquery.join_node,) = imports
         if not isinstance(operator, Match) or operator.graph.hints or operator.graph.selector:
             continue
-        if not is_barrier(operator):
-            later = [] if operator.optional else operators[index + 1 : index + _LATER_MAX + 1]
-            joins = _joins(operator.graph, later, context)
-            operator.graph.semi_joins = list(islice(joins, _JOINS_MAX))
+        later = [] if operator.optional else operators[index + 1 : index + _LATER_MAX + 1]
+        joins = _group_joins(operator.graph, later)
+        if has_subqueries:
+            joins = chain(_joins(operator.graph, later, context), joins)
+        if (found := list(islice(joins, _JOINS_MAX))) and not is_barrier(operator):
+            operator.graph.semi_joins = found
+            context.info.has_choices = True
     return operators
 
 
@@ -65,7 +76,7 @@ def _joins(graph: Graph, later: list[Operator], context: Context) -> Iterator[Se
     unbound = set().union(*map(slots_bound, later))
     own = ((condition, True) for condition in graph.conditions)
     for condition, is_written in chain(own, later_conditions(later)):
-        patterns = _required(condition)
+        patterns = _required(condition, graph, context.known)
         reads = set().union(*(slots_read(Match(pattern)) for pattern in patterns))
         if reads & graph.declares and reads.isdisjoint(unbound):
             is_exact = _only_pattern(condition) is not None and not (
@@ -74,31 +85,59 @@ def _joins(graph: Graph, later: list[Operator], context: Context) -> Iterator[Se
             yield SemiJoin(patterns, reads, condition if is_exact and is_written else None)
 
 
-def _required(condition: Expression) -> list[Graph]:
+def _group_joins(graph: Graph, later: list[Operator]) -> Iterator[SemiJoin]:
+    """A group whose ``collect`` must contain a value needs one match with that value."""
+    match later[:2]:
+        case [Projection(keys, [_, *_] as aggregates, results) as grouping, Filter(tests) as test]:
+            is_pinned = pins_rows(grouping) or is_barrier(test)
+            if is_pinned or slots_read(Match(graph)) or any(it.shortest for it in graph.links):
+                return
+        case _:
+            return
+    collected = {slot: call.arguments[0] for slot, call in aggregates if call.name == "collect"}
+    for slot, result in results:
+        if isinstance(result, Slot) and result.index in collected:
+            collected[slot] = collected[result.index]
+    for condition, (_, key) in product(tests, keys):
+        match condition, key:
+            case Binary("IN", item, Slot(listed)), Slot(node) if node in graph.nodes:
+                value = collected.get(listed)
+                if value and not slots_of(item) and graph.declares.issuperset(slots_of(value)):
+                    rest = replace(graph, declares=graph.declares - {node}, live=None)
+                    yield SemiJoin([_with_value(rest, value, item)], {node}, None)
+
+
+def _with_value(pattern: Graph, value: Expression, item: Expression) -> Graph:
+    """Return a pattern that keeps at least the matches for which ``value`` equals ``item``."""
+    if nested_in([value, item]) or is_random(equality := Binary("=", value, item)):
+        return pattern
+    conditions = [*pattern.conditions, Prefilter(equality)]
+    return replace(pattern, conditions=conditions, semi_joins=[], live=None)
+
+
+def _required(condition: Expression, outer: Graph, known: Assumptions) -> list[Graph]:
     """Return patterns of which one has a match whenever ``condition`` is true, if any are known."""
     match condition:
-        case Nested("EXISTS"):
-            return _first_patterns(condition)
-        case Quantifier("any" | "single", _, Nested("COLLECT") as subquery):
-            return _first_patterns(subquery)
         case Connective("AND", operands):
-            return next(filter(None, map(_required, operands)), [])
-        case Connective("OR", operands) if all(each := list(map(_alternative, operands))):
-            return [pattern for patterns in each for pattern in patterns]
-        case Binary("=", tested, Constant(True)):
-            return _required(tested)
-        case Binary(">" | ">=" | "=" as name, count, Parameter() as bound) if (
-            counted := counted_subquery(count)
-        ) and (patterns := _first_patterns(counted)):
-            return [*patterns, Graph(conditions=[Binary(name, Constant(0), bound)])]
-    if (comparison := count_comparison(condition)) is None:
-        return []
-    subquery, _, holds = comparison
-    return [] if holds(0) else _first_patterns(subquery)
+            return next(filter(None, (_required(it, outer, known) for it in operands)), [])
+        case Connective("OR", operands) if nested_in([condition]):
+            each = [_alternative(operand, outer, known) for operand in operands]
+            return [pattern for patterns in each for pattern in patterns] if all(each) else []
+        case Binary("IN", item, Nested("COLLECT", Query([[Match(), Projection() as last]])) as it):
+            patterns, (column,) = _first_patterns(it), it.query.columns.values()
+            if last.is_map and not slots_of(item) and (value := dict(last.values).get(column)):
+                return [_with_value(pattern, value, item) for pattern in patterns]
+    subquery = needed_subquery(condition, known)
+    return [] if subquery is None else _first_patterns(subquery)
 
 
-def _alternative(operand: Expression) -> list[Graph]:
-    return [Graph(conditions=[operand])] if is_parameter_test(operand) else _required(operand)
+def _alternative(operand: Expression, outer: Graph, known: Assumptions) -> list[Graph]:
+    """One without a subquery is a pattern of the node that it tests."""
+    if nested_in([operand]):
+        return _required(operand, outer, known)
+    nodes = slots_of(operand) & outer.declares
+    is_on_node = len(nodes) == 1 and nodes.issubset(outer.nodes) and not is_random(operand)
+    return [Graph([*nodes], conditions=list(map(Prefilter, conjuncts(operand))))] * is_on_node
 
 
 def _first_patterns(subquery: Nested) -> list[Graph]:

@@ -13,11 +13,19 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.logical.analysis import expressions_of, is_barrier, nested_in
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
-from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, Unary
+from cluster_core.cypher.parser.expressions import (
+    Binary,
+    Call,
+    Constant,
+    Expression,
+    Quantifier,
+    Unary,
+)
 
-__all__ = ["count_comparison", "counted_subquery", "simplify_existence_tests"]
+__all__ = ["needed_subquery", "simplify_existence_tests"]
 
 _TESTS: Final = {"=": eq, "<>": ne, "<": lt, "<=": le, ">": gt, ">=": ge}
 
@@ -36,13 +44,34 @@ def simplify_existence_tests(operators: list[Operator], context: Context) -> lis
     return operators
 
 
-def count_comparison(expression: Expression) -> tuple[Nested, int, Callable[[int], bool]] | None:
+def needed_subquery(condition: Expression, known: Assumptions) -> Nested | None:
+    """Return a subquery that has a row whenever ``condition`` is true, if there is one."""
+    if (comparison := _count_comparison(condition)) is not None:
+        return None if comparison[2](0) else comparison[0]
+    match condition:
+        case (
+            (Nested("EXISTS") as subquery)
+            | Quantifier("any" | "single", _, Nested("COLLECT") as subquery)
+            | Binary("IN", _, Nested("COLLECT") as subquery)
+        ):
+            return subquery
+        case Binary(name, left, right) if name in _TESTS:
+            for count, if_empty in (
+                (left, Binary(name, Constant(0), right)),
+                (right, Binary(name, left, Constant(0))),
+            ):
+                if (counted := _counted_subquery(count)) and known.truth(if_empty) in (False, None):
+                    return counted
+    return None
+
+
+def _count_comparison(expression: Expression) -> tuple[Nested, int, Callable[[int], bool]] | None:
     """If it compares a subquery's number of rows with an integer, return both and the test."""
     match expression:
         case Binary(name, count, Constant(bound)) if name in _TESTS and type(bound) is int:
-            subquery, test = counted_subquery(count), lambda rows: _TESTS[name](rows, bound)
+            subquery, test = _counted_subquery(count), lambda rows: _TESTS[name](rows, bound)
         case Binary(name, Constant(bound), count) if name in _TESTS and type(bound) is int:
-            subquery, test = counted_subquery(count), lambda rows: _TESTS[name](bound, rows)
+            subquery, test = _counted_subquery(count), lambda rows: _TESTS[name](bound, rows)
         case Call("isempty", [Nested("COLLECT") as listed]):
             return listed, 0, lambda rows: not rows
         case _:
@@ -50,7 +79,7 @@ def count_comparison(expression: Expression) -> tuple[Nested, int, Callable[[int
     return None if subquery is None else (subquery, bound, test)
 
 
-def counted_subquery(count: Expression) -> Nested | None:
+def _counted_subquery(count: Expression) -> Nested | None:
     """If the expression is the number of rows of a subquery, return that."""
     match count:
         case (Nested("COUNT") as subquery) | Call("size", [Nested("COLLECT") as subquery]):
@@ -59,7 +88,7 @@ def counted_subquery(count: Expression) -> Nested | None:
 
 
 def _simplified(expression: Expression) -> Expression:
-    if (comparison := count_comparison(expression)) is not None:
+    if (comparison := _count_comparison(expression)) is not None:
         subquery, bound, holds = comparison
         if bound in (0, 1) and holds(0) != holds(1) == holds(2):
             test = _exists(subquery) if holds(1) else Unary("NOT", _exists(subquery))

@@ -17,9 +17,10 @@ from cluster_core.cypher.logical.analysis import (
     nested_in,
     pins_rows,
 )
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context
-from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
-from cluster_core.cypher.logical.rules.existence_tests import count_comparison
+from cluster_core.cypher.logical.operators import Filter, Match, Operator, Prefilter, Projection
+from cluster_core.cypher.logical.rules.existence_tests import needed_subquery
 from cluster_core.cypher.logical.subquery_values import AGGREGATE_KINDS, SubqueryValues
 from cluster_core.cypher.parser.expressions import (
     Binary,
@@ -43,15 +44,15 @@ def simplify_outer_joins(operators: list[Operator], context: Context) -> list[Op
         operator = operators[index]
         if isinstance(operator, Match) and operator.optional and not is_barrier(operator):
             later = operators[index + 1 : index + DISTANCE_MAX]
-            operator.optional = not _are_rejected(operator.graph.declares, later)
+            operator.optional = not _are_rejected(operator.graph.declares, later, context.known)
     return operators
 
 
-def _are_rejected(nulls: set[int], later: list[Operator]) -> bool:
+def _are_rejected(nulls: set[int], later: list[Operator], known: Assumptions) -> bool:
     for operator, following in zip_longest(later, later[1:]):
         if pins_rows(operator):
             break
-        if isinstance(operator, Projection) and _needs_values(operator, following, nulls):
+        if isinstance(operator, Projection) and _needs_values(operator, following, nulls, known):
             return True
         conditions = operator.conditions if isinstance(operator, Filter) else []
         if isinstance(operator, Match) and not operator.optional:
@@ -61,7 +62,9 @@ def _are_rejected(nulls: set[int], later: list[Operator]) -> bool:
     return False
 
 
-def _needs_values(projection: Projection, following: Operator | None, nulls: set[int]) -> bool:
+def _needs_values(
+    projection: Projection, following: Operator | None, nulls: set[int], known: Assumptions
+) -> bool:
     """Return True if the nulls add nothing to a group, and a group of only nulls is dropped."""
     calls = [call for _, call in projection.aggregates]
     if not (calls and isinstance(following, Filter)) or is_barrier(following):
@@ -70,17 +73,18 @@ def _needs_values(projection: Projection, following: Operator | None, nulls: set
         return False
     (values := SubqueryValues()).aggregate(projection, [], [])
     plain = (condition for condition in following.conditions if not nested_in([condition]))
-    comparisons = filter(None, (count_comparison(values.restated(test)) for test in plain))
     return (
         all(_is_null(call.arguments[0], nulls) for call in calls)
         and not nested_in(expressions_of(projection))
-        and any(not holds(0) for _, _, holds in comparisons)
+        and any(needed_subquery(values.restated(test), known) for test in plain)
     )
 
 
 def _rejects(condition: Expression, nulls: set[int]) -> bool:
     """Return True if ``condition`` is never true when the slots of ``nulls`` are null."""
     match condition:
+        case Prefilter(implied):
+            return _rejects(implied, nulls)
         case Connective("AND" | "OR" as operator, operands):
             return (any if operator == "AND" else all)(_rejects(part, nulls) for part in operands)
         case Unary("IS NOT NULL", operand) | Unary("NOT", Unary("IS NULL", operand)):

@@ -18,7 +18,7 @@ from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
 
-__all__ = ["ERROR_WORK", "Closure", "closure_of", "label_test", "reader_of"]
+__all__ = ["ERROR_WORK", "Closure", "closure_of", "label_test", "reader_of", "whole_closure"]
 
 Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
 """Evaluates an expression for one row. Raises NotLoaded or SlowMatch if it must wait."""
@@ -204,7 +204,7 @@ def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
             if function
             else expressions.Slot(0)
         )
-        return _nested(
+        return whole_closure(
             expressions.Binary(expression.operator, left, expressions.Slot(1), start=start)
         )
 
@@ -225,8 +225,9 @@ def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
     return compared
 
 
-def _nested(expression: Expression) -> Closure:
-    return closure_of(expression, _nested)
+def whole_closure(expression: Expression) -> Closure:
+    """Compile an expression with all its parts."""
+    return closure_of(expression, whole_closure)
 
 
 def _matching(left: Closure, right: Closure, start: int) -> Closure:

@@ -8,18 +8,23 @@ from dataclasses import dataclass, field
 from itertools import compress, product
 from typing import Final, NamedTuple
 
+import numpy as np
+
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.ids import as_integer_id, refuse_numbers
 from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.column_writes import is_worthwhile
-from cluster_core.cypher.runtime.pipeline import Batches, Stage
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
+from cluster_core.cypher.runtime.vectors import Nodes
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
-from cluster_core.cypher.values import Datum, Element
+from cluster_core.cypher.values import Datum, Element, Node
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.non_finite import has_nan
@@ -307,6 +312,25 @@ class Seek(Stage):
         wanted = [values for _, values in asking]
         found = await self.run.store.seek(self.labels, self.names, wanted) if wanted else []
         return paired(self.slot, zip((row for row, _ in asking), found, strict=True))
+
+
+@dataclass
+class ByIdentity(BatchStage):
+    """Binds ``slot`` to the value of ``source``, in the rows where that is a node of the graph."""
+
+    slot: int
+    source: int
+
+    async def accept(self, batch: Batch) -> Batches:
+        if type(column := batch.column(self.source)) is Nodes:
+            batch = batch.where(column.codes != 0)
+        else:
+            values = column.values()
+            await self.run.load(it for it in values if type(it) is Node)  # it may be gone
+            are_live = [type(it) is Node and not (it.deleted or is_virtual(it)) for it in values]
+            batch = batch.copy().where(np.array(are_live, np.bool_))
+        batch.set(self.slot, batch.column(self.source))
+        yield batch
 
 
 @dataclass

@@ -12,6 +12,7 @@ import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.printer import printed
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.logical.rules import RULES
@@ -24,7 +25,7 @@ FIXTURES = Path(__file__).with_name("fixtures")
 def plan_after(statement: str, rule_count: int) -> str:
     query, info = bind_statement(parse(statement, LimitConfig().cypher_tokens_max).body)
     with without_rules(*list(RULES)[rule_count:]):
-        rewrite(query, info)
+        rewrite(query, info, Assumptions())
     return printed(query, info, statement)
 
 

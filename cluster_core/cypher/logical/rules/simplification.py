@@ -1,0 +1,235 @@
+"""Simplification: brings conditions into the few forms that the other rules and the planner know.
+
+A filter keeps only the rows for which its condition is true, so a normal form has to agree with the
+text only on that. ``NOT`` moves inwards; ``CASE``, ``coalesce`` and comparisons with a boolean
+become connectives; a quantifier over a known list is unrolled; and what is the same for every row
+is folded (``assumptions.py``). ``NOT x < y`` stays, since it differs from ``x >= y`` for NaN.
+
+A condition that may raise stays as it is, and only the searchable parts of its normal form are
+added, as prefilters if they may raise too.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Graph, Nested
+from cluster_core.cypher.binder.expressions import conjuncts, slots_of, substituted
+from cluster_core.cypher.binder.type_inference import kind
+from cluster_core.cypher.logical.analysis import is_barrier, nested_in, writes
+from cluster_core.cypher.logical.assumptions import ITEMS_MAX, UNKNOWN
+from cluster_core.cypher.logical.context import Context
+from cluster_core.cypher.logical.fallibility import COMPARISONS, can_raise
+from cluster_core.cypher.logical.operators import Filter, Match, Operator, Prefilter, Projection
+from cluster_core.cypher.parser.expressions import (
+    Binary,
+    Call,
+    Case,
+    Connective,
+    Constant,
+    Expression,
+    HasLabels,
+    ListOf,
+    Property,
+    Quantifier,
+    Slot,
+    Subscript,
+    Unary,
+)
+from cluster_core.cypher.values import Kind
+
+__all__ = ["simplify"]
+
+_OPPOSITES: Final = {"=": "<>", "<>": "=", "IS NULL": "IS NOT NULL", "IS NOT NULL": "IS NULL"}
+_TERMS_MAX: Final = 400
+"""A longer condition stays as it is, and so does a quantifier whose unrolling would be longer."""
+
+
+def simplify(operators: list[Operator], context: Context) -> list[Operator]:
+    simplifier, result = _Simplifier(context), []
+    for operator in operators:
+        match operator:
+            case Match(graph) if not graph.post_filters:
+                simplifier.note_ends(graph)
+                graph.conditions = simplifier.conditions(graph.conditions, operator)
+                if operator.optional:
+                    simplifier.ends.clear()  # a null relationship has no ends
+            case Filter(conditions):
+                operator.conditions = simplifier.conditions(conditions, operator)
+                if not operator.conditions:
+                    continue
+            case Projection(values):
+                for slot, value in values:
+                    if slot not in context.query.columns.values():
+                        context.known.define(slot, value)
+                if operator.is_grouping:
+                    simplifier.ends.clear()
+        simplifier.follows_write |= writes(operator)
+        result.append(operator)
+    return result
+
+
+class _Simplifier:
+    def __init__(self, context: Context) -> None:
+        self.follows_write = context.follows_write
+        self.ends: Final[dict[int, tuple[int, int]]] = {}
+        """The source and the target of each directed relationship, while they are readable."""
+        self._info, self._known = context.info, context.known
+        self._terms = 0
+
+    def note_ends(self, graph: Graph) -> None:
+        for link in graph.links:
+            if link.length is None and link.direction != "both" and link.slot in graph.declares:
+                ends = link.left, link.right
+                self.ends[link.slot] = ends if link.direction == "out" else (ends[1], ends[0])
+
+    def conditions(self, conditions: list[Expression], operator: Operator) -> list[Expression]:
+        result: list[Expression] = []
+        for condition in conditions:
+            self._terms = sum(1 for _ in condition.walk())
+            is_kept = self._terms > _TERMS_MAX or self._known.is_fixed(condition)
+            normal = condition if is_kept else self._when(condition, True)
+            result += [condition] if normal is condition else self._instead(condition, normal)
+        if result == conditions or is_barrier(operator):
+            return conditions
+        self._info.has_choices = True
+        for condition in result:
+            if isinstance(condition, HasLabels):
+                self._info.labels.update(condition.labels.names("all") or ())
+        return result
+
+    def _instead(self, condition: Expression, normal: Expression) -> list[Expression]:
+        parts = [part for part in conjuncts(normal) if part != Constant(True)]
+        if not any(map(self._may_raise, (condition, *parts))):
+            return parts
+        useful = (part for part in parts if _is_searchable(part) and not nested_in([part]))
+        return [*(Prefilter(it) if self._may_raise(it) else it for it in useful), condition]
+
+    def _may_raise(self, condition: Expression) -> bool:
+        return self.follows_write or can_raise(condition, self._info, as_condition=True)
+
+    def _when(self, condition: Expression, truth: bool) -> Expression:
+        """Return a condition that is true exactly if ``condition`` has that ``truth``."""
+        if self._known.is_fixed(condition):
+            if (outcome := self._known.truth(condition)) is not UNKNOWN:
+                return Constant(outcome is truth)
+        elif (normal := self._decomposed(condition, truth)) is not None:
+            return normal
+        match condition := self._value(condition):
+            case _ if truth:
+                return condition
+            case Binary(operator) | Unary(operator) if operator in _OPPOSITES:
+                return replace(condition, operator=_OPPOSITES[operator], end=0)
+        return Unary("NOT", condition, start=condition.start)
+
+    def _decomposed(self, condition: Expression, truth: bool) -> Expression | None:
+        match condition:
+            case Unary("NOT", operand):
+                normal = self._when(operand, not truth)
+                return condition if truth and normal == condition else normal
+            case Connective("AND" | "OR" as operator, operands):
+                parts = [self._when(operand, truth) for operand in operands]
+                if truth and all(new is old for new, old in zip(parts, operands, strict=True)):
+                    return condition
+                return _joined(parts, needs_all=(operator == "AND") == truth)
+            case Binary("=" | "<>" as operator, left, right):
+                for tested, other in ((left, right), (right, left)):
+                    is_test = self._is_test(tested) and not self._known.is_fixed(tested)
+                    if is_test and type(given := self._known.truth(other)) is bool:
+                        return self._when(tested, (given == truth) == (operator == "="))
+            case Call("coalesce", [tested, default]) if self._is_test(tested):
+                if self._known.truth(default) in (None, not truth):
+                    return self._when(tested, truth)
+            case Case():
+                return self._case(condition, truth)
+            case Quantifier("all" | "any" | "none" as name):
+                if (tests := self._unrolled(condition)) is not None:
+                    parts = [self._when(test, truth != (name == "none")) for test in tests]
+                    return _joined(parts, needs_all=(name == "any") != truth)
+        return None
+
+    def _is_test(self, expression: Expression) -> bool:
+        return kind(expression, self._info) is Kind.BOOLEAN
+
+    def _case(self, case: Case, truth: bool) -> Expression | None:
+        (condition, result), *others = self._branches(case)
+        if not others:
+            return self._when(result, truth)
+        if all(self._when(other, truth) == Constant(False) for _, other in others):
+            return _joined([self._when(condition, True), self._when(result, truth)], needs_all=True)
+        return None
+
+    def _branches(self, case: Case) -> list[tuple[Expression, Expression]]:
+        """Return the conditions and results that a row may reach. The last condition is true."""
+        branches: list[tuple[Expression, Expression]] = []
+        for test, result in zip(case.conditions, case.results, strict=True):
+            condition = test if case.subject is None else case.condition_for(test, case.subject)
+            if (outcome := self._known.truth(condition)) is True:
+                return [*branches, (Constant(True), result)]
+            if outcome is UNKNOWN:
+                branches.append((condition, result))
+        return [*branches, (Constant(True), case.otherwise or Constant(None))]
+
+    def _unrolled(self, loop: Quantifier) -> list[Expression] | None:
+        """Only a list of elements or of property names is worth it."""
+        own, items = loop.variable, list[Expression]()
+        assert isinstance(own, Slot)
+        parts = list(loop.condition.walk())
+        if isinstance(loop.source, ListOf) and slots_of(loop.source):
+            items = loop.source.items
+        elif any(isinstance(part, Subscript) and part.index == own for part in parts):
+            if (names := self._known.names(loop.source)) is None:
+                return None
+            items = list(map(Constant, names))
+        else:
+            return None
+        self._terms += len(parts) * sum(1 for item in items for _ in item.walk())
+        if len(items) > ITEMS_MAX or self._terms > _TERMS_MAX or nested_in([loop]):
+            return None
+        tests = [substituted(loop.condition, {own.index: item}) for item in items]
+        return None if None in tests else [_unquoted(test) for test in tests if test]
+
+    def _value(self, value: Expression) -> Expression:
+        """Return an equal expression; the same object if nothing is simplified."""
+        if isinstance(value, Nested) or not slots_of(value):
+            return value
+        match value:
+            case Subscript(subject, index) if slots_of(subject):
+                may_be_keyed = kind(subject, self._info) & (Kind.ELEMENT | Kind.MAP)
+                if may_be_keyed and (name := self._known.name(index)) is not None:
+                    return Property(self._value(subject), name, start=value.start)
+            case Call("startnode" | "endnode" as name, [Slot(slot)]) if slot in self.ends:
+                return Slot(self.ends[slot][name == "endnode"], start=value.start)
+            case Call("coalesce", [given, *_]):
+                if self._known.truth(Unary("IS NOT NULL", given)) is True:
+                    return given
+            case Case() if len(branches := self._branches(value)) == 1:
+                return self._value(branches[0][1])
+        simpler = {id(part): self._value(part) for part in value.parts()}
+        if all(simpler[id(part)] is part for part in value.parts()):
+            return value
+        return replace(value.rebuilt(lambda part: simpler[id(part)]), end=0)
+
+
+def _joined(parts: list[Expression], *, needs_all: bool) -> Expression:
+    if (decisive := Constant(not needs_all)) in parts:
+        return decisive
+    parts = [part for part in parts if part != Constant(needs_all)] or [Constant(needs_all)]
+    if len(parts) == 1:
+        return parts[0]
+    return Connective("AND" if needs_all else "OR", parts, start=parts[0].start)
+
+
+def _unquoted(expression: Expression) -> Expression:
+    """Return a copy that ``EXPLAIN`` does not take from the text, which has the loop variable."""
+    return replace(expression.rebuilt(_unquoted), end=0) if expression.PARTS else expression
+
+
+def _is_searchable(condition: Expression) -> bool:
+    match condition:
+        case Connective("AND" | "OR" as operator, operands):
+            return (any if operator == "AND" else all)(map(_is_searchable, operands))
+        case Binary(operator):
+            return operator in COMPARISONS and operator != "<>" and bool(slots_of(condition))
+    return isinstance(condition, HasLabels) or getattr(condition, "operator", "") == "IS NOT NULL"
