@@ -25,6 +25,7 @@ from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 
 __all__ = [
     "DISTANCE_MAX",
+    "end_references",
     "expressions_of",
     "free_slots",
     "gives_order",
@@ -179,6 +180,18 @@ def references(operators: Iterable[Operator]) -> Iterator[int]:
                     yield from part.query.columns.values()
                     yield from references(operators_of(part.query))
         yield from references(_children(operator))
+
+
+def end_references(operators: Iterable[Operator]) -> Iterator[int]:
+    """Yield those :func:`references` that name a node as the end of a new relationship."""
+    for operator in operators:
+        if isinstance(operator, bound_tree.Merge):
+            yield from (it for it in operator.graph.nodes if it not in operator.graph.declares)
+        create = operator.create if isinstance(operator, bound_tree.Merge) else operator
+        for element in create.elements if isinstance(create, bound_tree.Create) else ():
+            if isinstance(element, NewRelationship):
+                yield from (element.source, element.target)
+        yield from end_references(_children(operator))
 
 
 # Effects

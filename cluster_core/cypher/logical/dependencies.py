@@ -21,7 +21,7 @@ from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
-from cluster_core.cypher.logical.analysis import expressions_of, operators_of
+from cluster_core.cypher.logical.analysis import expressions_of, nested_in, operators_of
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
@@ -277,7 +277,9 @@ class Dependencies:
                     aggregates=[], distinct=False, order=[], skip=None, limit=None
                 )
             ):
-                return replace(self._of_values(expressions_of(clause)), is_serial=False)
+                nested = nested_in(values := expressions_of(clause))
+                has_lists = any(it.kind not in ("COUNT", "EXISTS") for it in nested)  # of any size
+                return replace(self._of_values(values), is_serial=has_lists)
             case bound_tree.Foreach():
                 return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
             case bound_tree.CallSubquery(query) if query.writes:

@@ -40,7 +40,7 @@ class ExplainFormatter:
             return " ".join(typed.split())
         return self._reconstructed(expression)
 
-    def _reconstructed(self, expression: Expression) -> str:
+    def _reconstructed(self, expression: Expression) -> str:  # noqa: PLR0911 (one for each kind)
         match expression:
             case tree.Slot(index):
                 return self.name(index)

@@ -344,7 +344,10 @@ class GraphPlanner:
             self.pushed = self.pushed if find.how == "scan" else None
             if builder.statement.writes and access.func is scans.Seek and find.is_by_equalities:
                 self.pushed = builder.statement.slot(), {it.condition for it in find.compared}
-                access = partial(access, exact=self.pushed[0])
+                is_read = builder.statement.reads_beyond(
+                    slot, *find.conditions, *facts.labels.values()
+                )
+                access = partial(access, exact=self.pushed[0], needs_records=is_read)
             builder.add(name, self._details(find), access, binds=[slot])
             self._drop([] if find.link else list(facts.labels.values()))
         if slot == self.leader and not self.supply.is_stable:

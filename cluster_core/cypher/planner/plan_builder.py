@@ -12,9 +12,10 @@ from cluster_core.cypher.binder.bound_tree import Clause, Link, Nested
 from cluster_core.cypher.logical.demand import Demand
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
-from cluster_core.cypher.parser.expressions import Expression
+from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import Estimates
+from cluster_core.cypher.planner.conditions import Condition
 from cluster_core.cypher.planner.optimizer import Move
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
@@ -81,6 +82,13 @@ class Statement:
     """For each clause of a write group, the first clause of that group; both by ``id()``."""
     number_slots: dict[int, int] = field(default_factory=dict)
     """The :attr:`RowOrder.slot` of each such clause that has been planned."""
+    end_uses: Counter[int] = field(default_factory=Counter)
+    """Those of the :attr:`uses` that only make a node the end of a new relationship."""
+
+    def reads_beyond(self, slot: int, *conditions: Condition) -> bool:
+        """Return False if only these conditions may need the record of a node."""
+        parts = (part for it in set(conditions) for part in it.expression.walk())
+        return self.uses[slot] > self.end_uses[slot] + sum(part == Slot(slot) for part in parts)
 
     @property
     def is_cached(self) -> bool:

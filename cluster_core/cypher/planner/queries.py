@@ -12,7 +12,7 @@ from typing import Any, Final
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.logical.analysis import is_pure, is_repeatable, slots_read
+from cluster_core.cypher.logical.analysis import end_references, is_pure, is_repeatable, slots_read
 from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
@@ -168,6 +168,7 @@ def _builder(
         info.has_guards,
     )
     for branch in query.branches if query.writes else ():
+        statement.end_uses.update(end_references(branch))
         for group in write_groups(branch, statement.dependencies):
             statement.group_starts.update(dict.fromkeys(map(id, group), id(group[0])))
     return PlanBuilder(statement, feeds_writes=query.writes)

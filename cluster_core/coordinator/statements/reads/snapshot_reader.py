@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import cached_property, partial
-from itertools import compress, repeat
+from itertools import compress, filterfalse, repeat
 from operator import not_
 from typing import Final, TypeVar, cast
 
@@ -405,21 +405,26 @@ class SnapshotReader:
         return cast("list[Vertex]", list(filter(None, vertices)))
 
     async def owner_digests(
-        self, index: IndexDefinition, columns: Sequence[Sequence[Value]]
+        self,
+        index: IndexDefinition,
+        columns: Sequence[Sequence[Value]],
+        known: dict[UniqueKey, Digest | None],
     ) -> list[Digest | None]:
-        """Like :meth:`owners` for each row of ``columns``, but load no record.
+        """Like :meth:`owners` for each row of ``columns``, but load no record. Adds to ``known``.
 
         The owners still enter the read set, since they may lose the key or be deleted.
         """
         gather = await self._reading()
         self._reads.count_index_read(index.id)
         wanted = self.key_memo.keys_in_index(index.id, columns)
-        sought = list(dict.fromkeys(filter(None, wanted)))
+        sought = list(filterfalse(known.__contains__, dict.fromkeys(filter(None, wanted))))
         await gather.spend(len(wanted) // 4)
-        owners = self._track_owners(index, sought, found := await gather.owners(sought), gather)
-        if self.read_tracker is not None:
-            self.read_tracker.vertices(index.label, owners)
-        return list(map(dict(zip(sought, found, strict=True)).get, wanted))  # type: ignore[arg-type]
+        if sought:
+            owners = self._track_owners(index, sought, found := await gather.owners(sought), gather)
+            if self.read_tracker is not None:
+                self.read_tracker.vertices(index.label, owners)
+            known.update(zip(sought, found, strict=True))
+        return list(map(known.get, wanted))  # type: ignore[arg-type]
 
     def _track_owners(
         self,

@@ -45,6 +45,8 @@ _VALIDATED_MAX: Final = 4_096
 """So many valid property names are remembered, and as many sets of labels."""
 _NAMES_MAX: Final = 64
 """A column of maps may assign so many different names."""
+_COPIED_VALUES_MAX: Final = 50_000
+"""The properties that its elements may have in all, which are copied in one turn."""
 _UNLINKED_MAX: Final = 1_000
 
 _ID: Final = attrgetter("id")
@@ -214,7 +216,8 @@ class WriteBuffer:
         distinct = dict(zip(map(identity_of, elements), elements, strict=True))
         before = [it.current_properties() for it in distinct.values()]
         names = set[str]().union(*maps)
-        if not self._admits(maps, len(names) + max(map(len, before))):
+        is_wide = sum(map(len, before)) > _COPIED_VALUES_MAX
+        if is_wide or not self._admits(maps, len(names) + max(map(len, before))):
             return False
         lost = map(dict.values, before) if replace else (map(it.get, names) for it in before)
         if len(names) > _NAMES_MAX or not are_short(chain.from_iterable(lost)):

@@ -41,6 +41,7 @@ from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.model.values import Value, problem_of, problem_of_text
@@ -106,6 +107,7 @@ class WriteOverlay:
         self._limits = limits
         self._scanned: dict[Hashable, list[Element]] = {}
         self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
+        self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
 
     @property
@@ -300,7 +302,10 @@ class WriteOverlay:
         if (index := _unique_among(await self._snapshot_reader.indexes_on(labels), names)) is None:
             return None
         keyed = [columns[names.index(name)] for name in index.unique]
-        nodes = self._elements.of_digests(await self._snapshot_reader.owner_digests(index, keyed))
+        known_before = len(self._owners)
+        digests = await self._snapshot_reader.owner_digests(index, keyed, self._owners)
+        self._elements.weigh(len(self._owners) - known_before)
+        nodes = self._elements.of_digests(digests)
         is_whole = len(labels) == 1 and len(names) == len(keyed)
         if is_whole and not self._changes.touched:
             return nodes

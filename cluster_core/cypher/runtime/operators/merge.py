@@ -56,7 +56,8 @@ class Merge(OrderedStage):
             if matches := await self._matches([row]):
                 if self.creation.dynamic:
                     await self.creation.check_types(run, matches[0])
-                await self.on_match.apply(run, matches)
+                for some in batched(matches):
+                    await self.on_match.apply(run, some)
             else:
                 await self.creation.apply(run, [row])
                 await self.on_create.apply(run, [row])

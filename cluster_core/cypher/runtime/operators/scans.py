@@ -228,9 +228,10 @@ class Seek(Stage):
     lists: tuple[bool, ...]
     """For each value, True if it is the list of an ``IN``."""
     exact: int | None = None
-    """If set, a long batch may look up a unique key without loading the nodes. It then sets this
-    slot, so that the next filter skips its condition.
+    """If set, a long batch may look up a unique key by columns. It then sets this slot, so that
+    the next filter skips its condition.
     """
+    needs_records: bool = True
 
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
@@ -274,6 +275,8 @@ class Seek(Stage):
             return None
         if (nodes := await store.key_owners(self.labels, self.names, columns)) is None:
             return None
+        if self.needs_records:
+            await store.load(filter(None, nodes))
         joined = list(map(list.copy, compress(rows, nodes)))
         for row, node in zip(joined, filter(None, nodes), strict=True):
             row[slot], row[exact] = node, True

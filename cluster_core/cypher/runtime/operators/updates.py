@@ -16,7 +16,7 @@ from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.elements import properties_of
 from cluster_core.cypher.logical.dependencies import Independence
-from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.runtime.context import (
@@ -49,6 +49,7 @@ from cluster_core.graph.model.values import Value
 
 _CHANGE_WORK: Final = 10
 _KEYS_MAX: Final = 64
+_UNEVALUATED: Final = object()
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,10 +216,12 @@ class Settings:
             return
         for group in self.groups:
             passing = run.passing_bytes
-            is_done = await self._apply_columns(group, run, rows)
+            if (column := await _evaluated(group, run, rows)) is None:
+                run.passing_bytes = passing
+            if column is None or not await self._assign_all(group[0].change, run, rows, column):
+                for row, value in zip(rows, column or repeat(_UNEVALUATED), strict=False):
+                    await self.apply_to(run, row, [group], value)
             run.passing_bytes = passing
-            for row in () if is_done else rows:
-                await self.apply_to(run, row, [group])
 
     def _are_independent(self, rows: Rows) -> bool:
         if self.independence is None:
@@ -228,35 +231,27 @@ class Settings:
         subjects = {cast("Slot", group[0].change.subject).index for group in self.groups}
         return all(len({id(row[slot]) for row in rows}) == len(rows) for slot in subjects)
 
-    async def _apply_columns(self, group: list[Setting], run: ExecutionContext, rows: Rows) -> bool:
-        """Return False, without a write, if any row needs the checks of :meth:`apply_to`."""
-        change, subject, _, value = group[0]
-        if isinstance(change, SetProperty):
-            keys, values = [it.key for it in group], [it.value for it in group]
-            if len(group) > _KEYS_MAX or None in values or set(map(type, keys)) != {str}:
-                return False
-            value = PropertyMap(cast("list[str]", keys), cast("list[Evaluator]", values))
-        subjects = await subject.column(run, rows)
-        are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
-        if isinstance(change, SetLabels) or value is None or not are_live:
-            return False
-        try:
-            maps = await value.column(run, rows)
-        except (CypherError, TooLarge):
-            return False
-        replaces = not isinstance(change, SetProperty) and change.replace
-        return await assign_all(run, rows, subjects, maps, self.row_orders, replaces=replaces)
+    async def _assign_all(
+        self, change: Change, run: ExecutionContext, rows: Rows, column: list[Datum]
+    ) -> bool:
+        subjects = list(map(itemgetter(cast("Slot", change.subject).index), rows))
+        replaces = isinstance(change, SetProperties) and change.replace
+        return await assign_all(run, rows, subjects, column, self.row_orders, replaces=replaces)
 
     async def load(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for slot in self.slots for row in rows)
 
     async def apply_to(
-        self, run: ExecutionContext, row: Row, groups: list[list[Setting]] | None = None
+        self,
+        run: ExecutionContext,
+        row: Row,
+        groups: list[list[Setting]] | None = None,
+        value: Datum = _UNEVALUATED,
     ) -> None:
         passing = run.passing_bytes
         for group in groups or self.groups:
             try:
-                await _set(group, run, row, self.row_orders)
+                await _set(group, run, row, self.row_orders, value)
             except CypherError as error:
                 raise error.at(group[0].change.subject.start) from None
             run.work += _CHANGE_WORK
@@ -265,8 +260,30 @@ class Settings:
         run.passing_bytes = passing
 
 
+async def _evaluated(group: list[Setting], run: ExecutionContext, rows: Rows) -> list[Datum] | None:
+    """Return the map that each row assigns, or None if some row needs the checks of its own."""
+    change, subject, _, value = group[0]
+    if isinstance(change, SetProperty):
+        keys, values = [it.key for it in group], [it.value for it in group]
+        if len(group) > _KEYS_MAX or None in values or set(map(type, keys)) != {str}:
+            return None
+        value = PropertyMap(cast("list[str]", keys), cast("list[Evaluator]", values))
+    subjects = await subject.column(run, rows)
+    are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
+    if isinstance(change, SetLabels) or value is None or not are_live:
+        return None
+    try:
+        return await value.column(run, rows)
+    except (CypherError, TooLarge):
+        return None
+
+
 async def _set(
-    group: list[Setting], run: ExecutionContext, row: Row, orders: tuple[RowOrder, ...]
+    group: list[Setting],
+    run: ExecutionContext,
+    row: Row,
+    orders: tuple[RowOrder, ...],
+    value: Datum,
 ) -> None:
     first = group[0]
     change, subject = first.change, await first.subject.value(run, row)
@@ -287,14 +304,16 @@ async def _set(
         added, removed = (labels, ()) if change.present else ((), labels)
         run.store.set_labels(subject, add=added, remove=removed)
         return
-    if isinstance(change, SetProperty):
-        properties, replaces = await _assigned(group, run, row), False
+    replaces = isinstance(change, SetProperties) and change.replace
+    if isinstance(change, SetProperty) and value is _UNEVALUATED:
+        properties = await _assigned(group, run, row)
     else:
         assert first.value is not None
-        if isinstance(value := await first.value.value(run, row), Element):
+        value = await first.value.value(run, row) if value is _UNEVALUATED else value
+        if isinstance(value, Element):
             await run.load((value,))
             value = properties_of(value)
-        properties, replaces = _storable(run, value), change.replace
+        properties = _storable(run, value)
     if subject.deleted:
         run.store.count_ignored(properties)
         return

@@ -317,6 +317,33 @@ async def test_the_ends_of_new_relationships_are_not_loaded():
         assert await value_of(node, "MATCH (a)-[:T]->(a) RETURN sum(a.k)") == 3240
 
 
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "CALL db.create.setNodeVectorProperty(a, 'e', [1.0, 2.0])",
+        "FOREACH (_ IN CASE WHEN a.x IS NULL THEN [1] ELSE [] END | SET a.x = 1)",
+        "CALL (a) { SET a.x = 1 SET a.y = a.x }",
+        "SET a.x = COLLECT { MATCH (a)-->(b) RETURN b.k }",
+        "UNWIND range(1, 30) AS i MATCH (b:A {k: k}) WITH b, count(*) AS c SET b.x = c",
+    ],
+)
+async def test_nodes_that_are_read_row_by_row_are_loaded_together_and_once(rest):
+    async with single_node(CONFIG) as node:
+        await rows_of(node, SETUP[0])
+        await rows_of(node, "UNWIND range(1, 80) AS k CREATE (:A {k: k})")
+        with spy(ScatterGather, "ask") as tasks, path(by_columns=True):
+            await rows_of(node, f"UNWIND range(1, 80) AS k MATCH (a:A {{k: k}}) {rest}")
+        assert tasks.call_count <= 3
+
+
+async def test_the_matches_of_one_merge_are_set_a_batch_at_a_time():
+    async with single_node(CONFIG) as node:
+        await rows_of(node, "UNWIND range(1, 1001) AS k CREATE (:A)")
+        with spy(WriteBuffer, "set_all_properties") as assignments:
+            await rows_of(node, "MERGE (a:A) ON MATCH SET a.x = 1")
+        assert [len(call.args[1]) for call in assignments.mock_calls] == [1000]
+
+
 @pytest.mark.parametrize("ending", ["", " IN TRANSACTIONS"])
 async def test_a_subquery_that_counts_for_each_row_shares_its_reads(ending):
     async with single_node(CONFIG) as node:
