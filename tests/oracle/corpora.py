@@ -19,6 +19,7 @@ from tests.oracle import (
     patterns,
     queries,
     schema,
+    spellings,
 )
 from tests.oracle.cases import Case
 from tests.oracle.variants import varied
@@ -33,6 +34,7 @@ CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]]
     "batches": (batches.cases, 15),
     "joins": (joins.cases, 12),
     "equivalents": (equivalents.cases, 5),
+    "spellings": (spellings.cases, 5),
     "fuzzed": (fuzzed.cases, 3),
     "schema": (schema.cases, 2),
     "clauses": (clauses.cases, 12),

@@ -150,6 +150,14 @@ class _Simplifier:
         return None
 
     def _is_test(self, expression: Expression) -> bool:
+        """Return True if its value is a boolean or null."""
+        match expression:
+            case Case():
+                return all(self._is_test(result) for _, result in self._branches(expression))
+            case Call("coalesce", arguments):
+                return all(map(self._is_test, arguments))
+        if self._known.is_fixed(expression):
+            return self._known.truth(expression) is not UNKNOWN
         return kind(expression, self._info) is Kind.BOOLEAN
 
     def _case(self, case: Case, truth: bool) -> Expression | None:

@@ -1,13 +1,12 @@
 """Tests that a plan for one outcome of a parameter test never serves another."""
 
 from itertools import product
-from unittest.mock import patch
 
 import pytest
 
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.planner.cardinality import Estimates
-from tests.cluster_core.cypher.optimizer.forum import empty_plan_cache, on_forum, try_out
+from tests.cluster_core.cypher.logical.rule_switch import without_rules
+from tests.cluster_core.cypher.optimizer.forum import on_forum, try_out
 from tests.oracle.cases import Statement
 
 CONDITIONS = (
@@ -41,7 +40,7 @@ async def outcomes(server):
 @pytest.mark.parametrize("mode", ["rows", "columns"])
 def test_each_variant_has_the_outcome_of_the_general_plan(mode):
     async def check(server):
-        with patch.object(Estimates, "holds", return_value=None), empty_plan_cache():
+        with without_rules("simplification"):
             expected = await outcomes(server)
         return expected, await outcomes(server)
 
