@@ -26,6 +26,10 @@ from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Phases"]
 
+_HOPS_SAVING: Final = 6_000
+"""The least saving for several hops after a write, whose estimate is far too low near a hub. They
+then use the cache as they would in a statement of their own, unless the statement is speculative.
+"""
 _MATERIALIZE_COST: Final = 12
 """Turning a cached row into objects costs a little more than reading it in a scan of the store."""
 
@@ -56,7 +60,7 @@ class Phases:
             clauses = list(group)
             if begin in self.overlaid:
                 self._overlay(clauses, demands, builder, begin + len(clauses))
-            elif (saving := self._saving(clauses, demands, builder)) > -math.inf:
+            elif (saving := self._later_saving(clauses, demands, builder)) > -math.inf:
                 # Both plans must bind the same slots, which a measured path does not.
                 is_bound = not demands[len(clauses) - 1].measured
                 if is_bound and self._may_run_twice(clauses):
@@ -77,6 +81,13 @@ class Phases:
             return -math.inf
         return statement.scan_cost - scan_cost - _MATERIALIZE_COST * builder.rows
 
+    def _later_saving(
+        self, clauses: list[Clause], demands: list[Demand], builder: PlanBuilder
+    ) -> float:
+        hops = builder.statement.hops
+        saving = self._saving(clauses, demands, builder)
+        return max(saving, _HOPS_SAVING) if builder.statement.hops > hops + 1 else saving
+
     def _materialize(self, end: int, builder: PlanBuilder) -> None:
         used = *references(self.query.branches[0][end:]), *self.query.columns.values()
         unused = frozenset(range(len(self.info.names))).difference(used)
@@ -93,7 +104,7 @@ class Phases:
         self.plan_clauses(clauses, demands, cached)
         self._materialize(end, cached)
         statement.estimates, statement.has_order = estimates, has_order
-        saving = self._saving(clauses, demands, stored)
+        saving = self._later_saving(clauses, demands, stored)
         builder.rows, builder.inner = stored.rows, [cached.operators, stored.operators]
         names = tuple(statement.properties)
         builder.add(
