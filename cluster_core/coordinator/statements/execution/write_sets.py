@@ -55,6 +55,8 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
 
     Raises TooLarge, AlreadyExists or ConstraintViolated.
     """
+    if not store.changes.touched:
+        return None
     if context.router.cluster_version() >= max(WRITE_SETS, SEGMENTS):
         try:
             return await as_write_sets(context, store)
