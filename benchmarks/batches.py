@@ -1,10 +1,11 @@
-"""Batch benchmark: the CPU time of all servers for ``UNWIND $rows``, against another release.
+"""Batch benchmark: the CPU time of ``UNWIND $rows``, against another release.
 
     python -m benchmarks.batches --baseline OTHER/.venv/bin
 
 For each partition count, both releases run a cluster of three servers, and take turns with each
 batch. A batch is one managed transaction over Bolt. Its CPU time includes the work that follows the
-response, and excludes what the idle cluster uses in the same time.
+response, and excludes what the idle cluster uses in the same time. The *coordinator* is the server
+that the client is connected to.
 
 The batches of a statement follow each other closely, as those of a loader do. A server rebuilds its
 column cache once such a burst has ended, which is not counted. The embeddings run first, because
@@ -27,7 +28,7 @@ import neo4j
 import typer
 
 from benchmarks.command import say, start
-from benchmarks.usage import cpu_s
+from benchmarks.usage import core_percent, cpu_s
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 
 __all__ = ["STATEMENTS", "Samples", "measure", "report"]
@@ -47,6 +48,7 @@ DIMENSIONS: Final = 1_536
 ROWS_PER_EMBEDDING: Final = 10
 """A batch of embeddings has this part of the rows."""
 WARM_UP_ROUNDS: Final = 2
+_PARTS: Final = {"coordinator": slice(1), "all servers": slice(None)}
 _MERGED_IDS: Final = 1 << 30
 _READY_S: Final = 120.0
 _DRAIN_S: Final = 0.15
@@ -54,8 +56,8 @@ _DRAIN_S: Final = 0.15
 _IDLE_S: Final = 2.0
 """The window in which the CPU time of an idle cluster is measured."""
 
-Samples = dict[str, dict[str, list[float]]]
-"""The CPU seconds of each batch, by statement and release."""
+Samples = dict[str, dict[str, list[list[float]]]]
+"""The CPU seconds of each batch on each server, by statement and release."""
 _Rows = list[dict[str, Any]]
 
 
@@ -65,25 +67,25 @@ class _Release:
     def __init__(self, cluster: LocalCluster, driver: neo4j.Driver) -> None:
         self._cluster = cluster
         self._driver = driver
-        self._idle_share = 0.0
+        self._idle_shares = [0.0] * len(cluster.nodes)
         for label in ("Customer", "Document"):
             driver.execute_query(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.id IS UNIQUE")
         driver.execute_query("CALL db.awaitIndexes()")
 
     def measure_idle(self) -> None:
-        began, before = time.monotonic(), sum(cpu_s(self._cluster))
-        time.sleep(_IDLE_S)
-        self._idle_share = (sum(cpu_s(self._cluster)) - before) / (time.monotonic() - began)
+        self._idle_shares = [it / 100 for it in core_percent(self._cluster, _IDLE_S)]
 
-    def cpu_s_of(self, name: str, rows: _Rows) -> float:
-        began, before = time.monotonic(), sum(cpu_s(self._cluster))
+    def cpu_s_of(self, name: str, rows: _Rows) -> list[float]:
+        began, before = time.monotonic(), cpu_s(self._cluster)
         text = f"UNWIND $rows AS r {STATEMENTS[name]}"
         done = self._driver.execute_query(text, rows=rows).summary.counters
         changed = done.nodes_created or done.relationships_created or done.properties_set
         if changed != len(rows):
             raise RuntimeError(f"{name} changed {changed} entities for {len(rows)} rows")
         time.sleep(_DRAIN_S)
-        return sum(cpu_s(self._cluster)) - before - self._idle_share * (time.monotonic() - began)
+        seconds = time.monotonic() - began
+        each = zip(before, cpu_s(self._cluster), self._idle_shares, strict=True)
+        return [end - begin - share * seconds for begin, end, share in each]
 
 
 @contextmanager
@@ -147,17 +149,18 @@ def measure(
 
 def report(results: Mapping[int, Samples], size: int) -> Iterator[str]:
     """Yield a table of medians. A ratio is the median over the pairs of consecutive batches."""
-    yield (
-        "| CPU of all servers for a batch | "
-        + " | ".join(f"{n} partitions" for n in results)
-        + " |"
-    )
-    yield "| --- " * (1 + len(results)) + "|"
+    titles = [f"{count} partitions: {part}" for count in results for part in _PARTS]
+    yield f"| CPU for a batch | {' | '.join(titles)} |"
+    yield "| --- " * (1 + len(titles)) + "|"
     for name in STATEMENTS:
         title = f"{name}, {size:,} rows"
         if name == EMBEDDINGS:
             title = f"{-(-size // ROWS_PER_EMBEDDING):,} embeddings of {DIMENSIONS:,} floats"
-        cells = (_cell(*samples[name].values()) for samples in results.values())
+        cells = (
+            _cell(*([sum(servers[part]) for servers in of] for of in samples[name].values()))
+            for samples in results.values()
+            for part in _PARTS.values()
+        )
         yield f"| {title} | {' | '.join(cells)} |"
 
 

@@ -9,9 +9,13 @@ from benchmarks.batches import STATEMENTS, measure, report
 
 
 def test_a_ratio_is_the_median_over_pairs_of_batches():
-    pairs = {"current": [0.01, 0.09, 0.04], "baseline": [0.02, 0.1, 0.05]}
+    pairs = {
+        "current": [[0.01, 0.01], [0.09, 0.09], [0.04, 0.06]],
+        "baseline": [[0.02, 0.02], [0.1, 0.1], [0.05, 0.05]],
+    }
     lines = list(report({12: dict.fromkeys(STATEMENTS, pairs)}, 1_000))
-    assert lines[3] == "| CREATE node, 1,000 rows | 0.80 (40 ms against 50 ms) |"
+    cells = "0.80 (40 ms against 50 ms) | 0.90 (100 ms against 100 ms)"
+    assert lines[3] == f"| CREATE node, 1,000 rows | {cells} |"
     assert lines[2].startswith("| 100 embeddings of 1,536 floats | 0.80")
 
 
