@@ -135,7 +135,7 @@ class _Simplifier:
                 return _joined(parts, needs_all=(operator == "AND") == truth)
             case Binary("=" | "<>" as operator, left, right):
                 for tested, other in ((left, right), (right, left)):
-                    is_test = self._is_test(tested) and not self._known.is_fixed(tested)
+                    is_test = not self._known.is_fixed(tested) and self._is_test(tested)
                     if is_test and type(given := self._known.truth(other)) is bool:
                         return self._when(tested, (given == truth) == (operator == "="))
             case Call("coalesce", [tested, default]) if self._is_test(tested):

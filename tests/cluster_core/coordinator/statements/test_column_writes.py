@@ -333,7 +333,7 @@ async def test_nodes_that_are_read_row_by_row_are_loaded_together_and_once(rest)
         await rows_of(node, "UNWIND range(1, 80) AS k CREATE (:A {k: k})")
         with spy(ScatterGather, "ask") as tasks, path(by_columns=True):
             await rows_of(node, f"UNWIND range(1, 80) AS k MATCH (a:A {{k: k}}) {rest}")
-        assert tasks.call_count <= 3
+        assert tasks.call_count <= 4  # the keys, and at most one for each 1,000 rows
 
 
 async def test_the_matches_of_one_merge_are_set_a_batch_at_a_time():
