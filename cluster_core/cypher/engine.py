@@ -54,6 +54,7 @@ from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals, Sites
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.cardinality import is_skewed
+from cluster_core.cypher.planner.folding import Folder
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement, with_variants
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
@@ -61,7 +62,6 @@ from cluster_core.cypher.runtime.cached.fragments import answer_of
 from cluster_core.cypher.runtime.cached.reconsideration import CacheIsBetter, Reconsideration
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
-from cluster_core.cypher.runtime.expressions.folding import Folder
 from cluster_core.cypher.runtime.pipeline import flow
 from cluster_core.cypher.runtime.result import ResultBuffer
 from cluster_core.cypher.statements import Access, Program, Table

@@ -23,6 +23,8 @@ from cluster_core.cypher.procedures import Procedure
 from cluster_core.files.files import CsvFormat
 
 Assignment = tuple[int, Expression]
+Independence = Literal["always", "if the subjects differ"]
+"""When the rows of a ``SET`` cannot affect each other, except by the order of one item's writes."""
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 A rule may ask for the value of an expression that is the same for every row. The first rewrite gets
 no answers, and only records its questions. Each run answers them with the runtime's evaluator
-(``runtime/expressions/folding.py``), and takes the variant of the statement that was rewritten with
+(``planner/folding.py``), and takes the variant of the statement that was rewritten with
 those answers. An answer is a truth value or the names of properties, and never other data.
 """
 

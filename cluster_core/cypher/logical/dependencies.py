@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final, Literal, TypeAlias
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
+from cluster_core.cypher.binder.bound_tree import Clause, Independence, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
@@ -28,10 +28,8 @@ from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties,
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.values import Kind
 
-__all__ = ["Dependencies", "Footprint", "Independence"]
+__all__ = ["Dependencies", "Footprint"]
 
-Independence: TypeAlias = Literal["always", "if the subjects differ"]
-"""When the rows of a ``SET`` cannot affect each other, except by the order of one item's writes."""
 _Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
 _Resource: TypeAlias = tuple[_Aspect, str | None]
 """None stands for every name. A "type" is the set of the relationships of that type."""

@@ -11,11 +11,10 @@ from itertools import repeat
 from operator import itemgetter
 from typing import Final, NamedTuple, cast
 
-from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
+from cluster_core.cypher.binder.bound_tree import Independence, NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.elements import properties_of
-from cluster_core.cypher.logical.dependencies import Independence
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.property_values import are_short, equals_nothing, stored
