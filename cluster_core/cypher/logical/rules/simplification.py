@@ -43,7 +43,7 @@ __all__ = ["simplify"]
 
 _OPPOSITES: Final = {"=": "<>", "<>": "=", "IS NULL": "IS NOT NULL", "IS NOT NULL": "IS NULL"}
 _TERMS_MAX: Final = 400
-"""A longer condition stays as it is, and so does a quantifier whose unrolling would be longer."""
+"""A longer condition stays as it is, and so does a part whose normal form would make it longer."""
 
 
 def simplify(operators: list[Operator], context: Context) -> list[Operator]:
@@ -161,6 +161,11 @@ class _Simplifier:
         return kind(expression, self._info) is Kind.BOOLEAN
 
     def _case(self, case: Case, truth: bool) -> Expression | None:
+        if case.subject is not None:  # each test gets a copy of it
+            tests = sum(1 for test in case.conditions for _ in test.walk())
+            self._terms += tests * sum(1 for _ in case.subject.walk())
+        if self._terms > _TERMS_MAX:
+            return None
         (condition, result), *others = self._branches(case)
         if not others:
             return self._when(result, truth)
