@@ -328,6 +328,8 @@ class _QueryProgram:
         """Return a program of the same text, in which the literals ``kept`` are not lifted."""
         if self._literals is None:
             return self
+        if self._info.has_element_parameters:
+            database += _DYNAMIC
         if variant := _programs.find(
             key := (database, self._literals.text, *self._kept, *kept), self.limits
         ):
@@ -335,6 +337,8 @@ class _QueryProgram:
         all_kept = dict.fromkeys((*self._kept, *kept))
         program = await _from_template(self._literals, self.limits, database, all_kept)
         assert isinstance(program, _QueryProgram)
+        if self._info.has_element_parameters:
+            program.allow_element_parameters()
         _programs.keep(key, program)
         return program
 
@@ -358,7 +362,8 @@ class _QueryProgram:
         if self._mode != "explain":
             self._require(parameters)
         program = self
-        if self._folder is not None:
+        may_change_parameters = self._info.has_element_parameters and self._query.writes
+        if self._folder is not None and not may_change_parameters:
             run = ExecutionContext(store, parameters, function_context, governor, self.limits)
             with closing(run):
                 program = await self.specialized(run)
@@ -398,6 +403,7 @@ class _QueryProgram:
             try:
                 return await self._first_part(plan, run, columns, stream=stream)
             except CacheIsBetter as better:
+                store.renew_scan_budget()
                 run, cost = start(), better.cost
                 view = await store.columns(cost, plan.properties, run.spend)
         while view is not None and cost is not None:

@@ -359,6 +359,10 @@ class CacheAccess(Protocol):
         """Return True if it should try the cache, with the transaction's changes laid over it."""
         ...
 
+    def renew_scan_budget(self) -> None:
+        """Stop counting the entries read so far against the limit, before a read starts again."""
+        ...
+
     def wants_cached_prefix(self, saving: float) -> bool:
         """Return True if some reading clauses of a writing statement should try the cache."""
         ...

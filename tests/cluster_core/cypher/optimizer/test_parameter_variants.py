@@ -1,11 +1,14 @@
 """Tests that a plan for one outcome of a parameter test never serves another."""
 
 from itertools import product
+from unittest.mock import patch
 
 import pytest
 
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.parser.expressions import Case
 from tests.cluster_core.cypher.logical.rule_switch import without_rules
+from tests.cluster_core.cypher.logical.test_rule_fixtures import plan_after
 from tests.cluster_core.cypher.optimizer.forum import on_forum, try_out
 from tests.oracle.cases import Statement
 
@@ -49,3 +52,24 @@ def test_each_variant_has_the_outcome_of_the_general_plan(mode):
         assert outcome == expected[case] or (outcome, expected[case]) == ([], "TypeError"), case
     assert expected[f"{CONDITIONS[0]} with 7, 2"] == [[2]]
     assert len(expected[f"{CONDITIONS[0]} with None, 2"]) == 40
+
+
+def test_a_property_of_an_element_parameter_is_read_after_the_write_to_it():
+    inner = "SET n.flag = true WITH n MATCH (t:Team) WHERE n.flag OR t.id = 1 RETURN count(t) AS c"
+    text = "CREATE (n) WITH n CALL apoc.cypher.doIt($inner, {n: n}) YIELD value RETURN value.c"
+
+    async def check(server):
+        return (await server.execute_cypher(text, {"inner": inner})).rows
+
+    assert on_forum("rows", 1, check) == [[8]]
+
+
+def test_nested_cases_are_not_expanded_beyond_the_bound():
+    condition = "a.id = 1"
+    for _ in range(14):
+        condition = f"CASE {condition} WHEN true, false THEN true END"
+    with patch.object(
+        Case, "condition_for", autospec=True, side_effect=Case.condition_for
+    ) as copies:
+        plan_after(f"MATCH (a) WHERE {condition} RETURN a", 1)
+    assert copies.call_count < 500

@@ -1,11 +1,13 @@
 """Tests that reads which turn out to be long leave the store for the column cache."""
 
+from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
 
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from tests.cluster_core.cypher.optimizer.forum import on_forum
 from tests.cluster_core.cypher.town import steps_of
 
@@ -17,13 +19,14 @@ QUADRATIC = (
 )
 
 
-async def after_misses(server, misses, text):
+async def after_misses(server, misses, text, hits=1_000):
     """Run a statement whose first requests for the cache fail. Also return their total."""
     columns, requests = StoreCacheAccess.columns, []
 
     async def unready(store, *arguments):
         requests.append(arguments)
-        return None if len(requests) <= misses else await columns(store, *arguments)
+        is_ready = misses < len(requests) <= misses + hits
+        return await columns(store, *arguments) if is_ready else None
 
     with patch.object(StoreCacheAccess, "columns", unready):
         return await server.execute_cypher(text), len(requests)
@@ -38,6 +41,24 @@ def test_a_long_read_starts_again_once_the_cache_is_ready():
     assert len(stored.rows) == 200
     assert restarted.scanned < stored.scanned / 4
     assert 2 <= requests <= 6
+
+
+def test_abandoned_reads_do_not_count_against_the_limit_if_the_cache_is_lost_again():
+    async def work(server):
+        alone, _ = await after_misses(server, 1_000, QUADRATIC)
+        limits = replace(server.config.limits, query_scanned_max=alone.scanned + 1_000)
+        begin = SnapshotReader.begin
+
+        def limited(reader, *arguments):
+            reader._limits = limits
+            return begin(reader, *arguments)
+
+        with patch.object(SnapshotReader, "begin", limited):
+            return alone, (await after_misses(server, 1, QUADRATIC, hits=1))[0]
+
+    alone, again = on_forum("columns", 3, work)
+    assert sorted(again.rows) == sorted(alone.rows)
+    assert again.scanned > alone.scanned + 1_000
 
 
 def test_a_statement_that_writes_never_starts_again():

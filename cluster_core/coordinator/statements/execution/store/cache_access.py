@@ -89,6 +89,9 @@ class StoreCacheAccess(StoreReads):
             and self._context.columns.is_enabled
         )
 
+    def renew_scan_budget(self) -> None:
+        self.snapshot_reader.prolong(self.snapshot_reader.deadline)
+
     def cache_statistics(self) -> CacheStatistics | None:
         generation = self._context.columns.latest
         return None if generation is None else generation.statistics()
