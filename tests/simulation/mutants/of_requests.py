@@ -223,7 +223,7 @@ def stores_no_batch_responses(patch: pytest.MonkeyPatch) -> None:
 def expires_batch_record_early(patch: pytest.MonkeyPatch) -> None:
     """A batch's idempotency record expires while its responses remain."""
 
-    async def none(replica: Replica, batch: bytes) -> list[tuple[bytes, bytes]]:
+    async def none(replica: Replica, batch: bytes, pacer: object) -> list[tuple[bytes, bytes]]:
         return []
 
     patch.setattr(sweep, "_answers", none)
