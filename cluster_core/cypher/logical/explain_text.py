@@ -35,7 +35,7 @@ class ExplainFormatter:
 
     def of(self, expression: Expression) -> str:
         """Return the source text, or a reconstruction of what a pattern or a rewrite has made."""
-        if expression.end and not isinstance(expression, tree.Slot):
+        if expression.end > 0 and not isinstance(expression, tree.Slot):
             typed = self._text[expression.start : expression.end][:_CHARACTERS_MAX]
             return " ".join(typed.split())
         return self._reconstructed(expression)

@@ -97,6 +97,25 @@ async def test_every_element_is_found_by_its_id_or_its_cid(cluster, pattern):
         assert await rows(cluster, f"{match} WHERE id(x) >= 0 RETURN count(x)") == [[COUNT]]
 
 
+@pytest.mark.parametrize(
+    ("condition", "takes_a_cid"),
+    [
+        ("NOT id(a) <> $id", True),
+        ("id(startNode(r)) = $id", True),
+        ("any(x IN [a, b] WHERE id(x) = $id)", True),
+        ("any(x IN [id(a), id(b)] WHERE x = $id)", False),
+        ("CASE WHEN $id IS NOT NULL THEN id(a) END = $id", False),
+        ("CASE id(a) WHEN $id THEN true ELSE false END", False),
+    ],
+)
+async def test_simplification_keeps_what_an_id_is_compared_with(cluster, condition, takes_a_cid):
+    ((cid,),) = await rows(cluster, "MATCH (a:A {i: 1}) RETURN elementId(a)")
+    match = "MATCH (a:A {i: 1})-[r:T]->(b)"
+    assert await rows(cluster, f"{match} RETURN {condition}", id=cid) == [[takes_a_cid]]
+    found = await rows(cluster, f"{match} WHERE {condition} RETURN count(*)", id=cid)
+    assert found == [[int(takes_a_cid)]]
+
+
 @pytest.mark.slow
 async def test_a_lookup_does_not_scan_the_graph(cluster):
     ((number,),) = await rows(cluster, "MATCH (a:A {i: 1}) RETURN id(a)")

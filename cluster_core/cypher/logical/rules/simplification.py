@@ -23,6 +23,7 @@ from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import COMPARISONS, can_raise
 from cluster_core.cypher.logical.operators import Filter, Match, Operator, Prefilter, Projection
 from cluster_core.cypher.parser.expressions import (
+    REWRITTEN,
     Binary,
     Call,
     Case,
@@ -103,7 +104,10 @@ class _Simplifier:
         parts = [part for part in conjuncts(normal) if part != Constant(True)]
         if not any(map(self._may_raise, (condition, *parts))):
             return parts
-        useful = (part for part in parts if _is_searchable(part) and not nested_in([part]))
+        if any(part is normal for part in condition.walk()) and _uses(normal) == _uses(condition):
+            condition = normal  # only constants are gone, so it raises for the same rows
+        added = (part for part in parts if part is not condition and not nested_in([part]))
+        useful = filter(_is_searchable, added)
         return [*(Prefilter(it) if self._may_raise(it) else it for it in useful), condition]
 
     def _may_raise(self, condition: Expression) -> bool:
@@ -120,7 +124,7 @@ class _Simplifier:
             case _ if truth:
                 return condition
             case Binary(operator) | Unary(operator) if operator in _OPPOSITES:
-                return replace(condition, operator=_OPPOSITES[operator], end=0)
+                return replace(condition, operator=_OPPOSITES[operator], end=_end(condition))
         return Unary("NOT", condition, start=condition.start)
 
     def _decomposed(self, condition: Expression, truth: bool) -> Expression | None:
@@ -177,7 +181,8 @@ class _Simplifier:
         """Return the conditions and results that a row may reach. The last condition is true."""
         branches: list[tuple[Expression, Expression]] = []
         for test, result in zip(case.conditions, case.results, strict=True):
-            condition = test if case.subject is None else case.condition_for(test, case.subject)
+            subject = case.subject
+            condition = test if subject is None else case.condition_for(_unquoted(test), subject)
             if (outcome := self._known.truth(condition)) is True:
                 return [*branches, (Constant(True), result)]
             if outcome is UNKNOWN:
@@ -200,8 +205,8 @@ class _Simplifier:
         self._terms += len(parts) * sum(1 for item in items for _ in item.walk())
         if len(items) > ITEMS_MAX or self._terms > _TERMS_MAX or nested_in([loop]):
             return None
-        tests = [substituted(loop.condition, {own.index: item}) for item in items]
-        return None if None in tests else [_unquoted(test) for test in tests if test]
+        tests = [substituted(_unquoted(loop.condition), {own.index: item}) for item in items]
+        return None if None in tests else [test for test in tests if test]
 
     def _value(self, value: Expression) -> Expression:
         """Return an equal expression; the same object if nothing is simplified."""
@@ -222,7 +227,7 @@ class _Simplifier:
         simpler = {id(part): self._value(part) for part in value.parts()}
         if all(simpler[id(part)] is part for part in value.parts()):
             return value
-        return replace(value.rebuilt(lambda part: simpler[id(part)]), end=0)
+        return replace(value.rebuilt(lambda part: simpler[id(part)]), end=_end(value))
 
 
 def _joined(parts: list[Expression], *, needs_all: bool) -> Expression:
@@ -235,8 +240,22 @@ def _joined(parts: list[Expression], *, needs_all: bool) -> Expression:
 
 
 def _unquoted(expression: Expression) -> Expression:
-    """Return a copy that ``EXPLAIN`` does not take from the text, which has the loop variable."""
-    return replace(expression.rebuilt(_unquoted), end=0) if expression.PARTS else expression
+    """Return a copy that ``EXPLAIN`` does not take from the text, for a substitution."""
+    if not expression.PARTS:
+        return expression
+    return replace(expression.rebuilt(_unquoted), end=_end(expression))
+
+
+def _end(original: Expression) -> int:
+    """Return the ``end`` of a rewritten copy. Only a written comparison with ``id()`` also takes a
+    CID (``planner/ids.py``), so the copy must be one exactly if the original is."""
+    is_written = isinstance(original, Binary) and original.end
+    has_id = any(isinstance(part, Call) and part.name == "id" for part in original.parts())
+    return REWRITTEN if is_written and has_id else 0
+
+
+def _uses(expression: Expression) -> int:
+    return sum(isinstance(part, Slot | Nested) for part in expression.walk())
 
 
 def _is_searchable(condition: Expression) -> bool:
