@@ -35,7 +35,7 @@ from cluster_core.coordinator.read.snapshot_runner import HOLD_S, PATIENCE_S, Ou
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 
-__all__ = ["Delegator", "RemoteReaders"]
+__all__ = ["CONTENDED_S", "Delegator", "RemoteReaders"]
 
 CONTENDED_S: Final = 0.1
 """The time for which a server delegates after it last saw concurrent readers on another."""

@@ -70,7 +70,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
+from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, Delegator, RemoteReaders
 from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder
 from cluster_core.coordinator.read.snapshot_runner import Outcome, SnapshotRunner
 from cluster_core.errors import KotobaError, NoLeader
@@ -118,7 +118,7 @@ class SnapshotRounds:
         self._has_failed = self._was_refused = False
         self._round_s = 0.0
         """The duration of the last round 1."""
-        self._paused_until = 0.0
+        self._paused_until = self._idle_since = 0.0
         self._delegator = Delegator(router, self._on_grant)
         self._remote = RemoteReaders(router, self._on_remote_reader)
         self.runner = SnapshotRunner(
@@ -175,6 +175,8 @@ class SnapshotRounds:
 
     def _start(self) -> None:
         if self._reading is None:
+            if within(0) > self._idle_since + CONTENDED_S + self._router.host.slack_s:
+                self.runner.is_shared = False  # or a lone reader would make the others delegate
             self._reading = spawn(self._read())
 
     async def _read(self) -> None:
@@ -191,7 +193,7 @@ class SnapshotRounds:
                     await self._run_round()
                 self._readers = [reader for reader in self._readers if not reader.snapshot.done()]
         finally:
-            self._reading = None
+            self._reading, self._idle_since = None, within(0)
             if self._readers:
                 self._fail(self._router.closed_error(), math.inf)
 
