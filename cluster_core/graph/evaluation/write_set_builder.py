@@ -324,7 +324,7 @@ class WriteSetBuilder:
         opened = self._open.get(partition)
         if opened is None or opened.room <= 0:
             write_set, group = WriteSet(self._since), group_of(partition)
-            entities, outs, ins = (keys.table_prefix(group, it) for it in _TABLES)
+            entities, outs, ins = [keys.table_prefix(group, it) for it in _TABLES]
             opened = _Open(write_set, group, entities, outs, ins, self._entities_max)
             self._open[partition] = opened
             self.write_sets.append((partition, write_set))

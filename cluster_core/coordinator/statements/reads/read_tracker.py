@@ -80,10 +80,6 @@ class _Keys:
         self.unknown = 0
         """The point reads that :attr:`label_sets` does not cover, such as those that missed."""
 
-    @property
-    def count(self) -> int:
-        return len(self.listed)
-
     def add(self, added: Iterable[bytes]) -> None:
         self.listed.update(dict.fromkeys(added))
 
@@ -119,11 +115,13 @@ class ReadTracker:
 
     @property
     def has_lists(self) -> bool:
-        return self._lists.count > 0
+        return len(self._lists.listed) > 0
 
     @property
     def listed_count(self) -> int:
-        return self._lists.count + sum(entries.count for entries in self._entries.values())
+        return len(self._lists.listed) + sum(
+            len(entries.listed) for entries in self._entries.values()
+        )
 
     def listed(self) -> Iterator[bytes]:
         """Yield the keys and adjacency prefixes that were read."""
@@ -169,7 +167,7 @@ class ReadTracker:
     def room(self, kind: int | None, listed_max: int) -> int:
         """Return how many more entities of ``kind``, or else adjacency lists, may be listed."""
         listed = self._lists if kind is None else self._entries[kind]
-        return min(LISTED_MAX, listed_max - listed.count)
+        return min(LISTED_MAX, listed_max - len(listed.listed))
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
@@ -216,7 +214,7 @@ class ReadTracker:
         if not self._covers_all(kind):
             entries = self._entries[kind]
             entries.add(user_keys)
-            if entries.count > TRACKED_MAX:
+            if len(entries.listed) > TRACKED_MAX:
                 self._cover_all(kind)
 
     def edges_of(
@@ -236,7 +234,7 @@ class ReadTracker:
             return
         self._list_labels[label] = None
         self._lists.add(prefixes)
-        if self._lists.count > TRACKED_MAX:
+        if len(self._lists.listed) > TRACKED_MAX:
             self.widen()
 
     def widen(self) -> bool:
@@ -301,17 +299,17 @@ class ReadTracker:
             self.has_whole_lists |= bool(reads.lists)
             self._list_labels |= dict.fromkeys(reads.list_labels)
             self._lists.add(reads.lists)
-            if self._lists.count > TRACKED_MAX:
+            if len(self._lists.listed) > TRACKED_MAX:
                 self.widen()
 
     def _bounded(self, most: int) -> list[PredicateRead]:
         """Widen the reads to ``most`` keys of each kind, and return the predicate reads."""
         for kind in (VERTEX, EDGE):
-            if self._entries[kind].count > most:
+            if len(self._entries[kind].listed) > most:
                 self._widen_entities(kind)
-            if self._entries[kind].count > most:
+            if len(self._entries[kind].listed) > most:
                 self._cover_all(kind)
-        if self._lists.count > most:
+        if len(self._lists.listed) > most:
             self.widen()
         for record in self._deferred:
             record(most)
