@@ -141,5 +141,10 @@ MUTANTS = [
         finish_without_the_coordinator,
         checker="column coherence",
     ),
-    _seen_by(detaches_only_one_hub, "all hubs lose their edges", finish_without_the_coordinator),
+    _seen_by(
+        detaches_only_one_hub,
+        "all hubs lose their edges",
+        finish_without_the_coordinator,
+        checker="column coherence",
+    ),
 ]

@@ -16,6 +16,7 @@ from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.mode import Mode
+from cluster_core.replication.mvcc_gc import MvccGarbageCollector
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sender
 from cluster_core.replication.waiters import ignore_outcome
@@ -84,8 +85,12 @@ def merges_across_terms(patch: pytest.MonkeyPatch) -> None:
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
-    """A tombstone below the GC threshold is collected before the version it deletes arrives."""
+    """A tombstone below the GC threshold is collected before the version it deletes arrives.
+
+    The journal does not name loaded keys, so only a full pass would find it.
+    """
     patch.setattr(Mode, "collects", True)
+    patch.setattr(MvccGarbageCollector, "_needs_full_pass", lambda *_: True)
 
 
 def skips_endpoint_verification(patch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.replication import mvcc_gc
 from cluster_core.storage.dead_spans import SkippingScan
@@ -58,8 +57,9 @@ def test_statements_pass_deleted_entries_once(monkeypatch: pytest.MonkeyPatch) -
                 read.clear()
                 assert await run(world, statement) == [[expected]]
             assert len(read) < 60, statement
-        database = world.nodes[0].database
-        assert (await Sampler(database.router, database.engine).of(VERTEX, "Job")).count == 1
+        sampler = world.nodes[0].database._sampler
+        sampler._known.clear()
+        assert (await sampler.of(VERTEX, "Job")).count == 1
 
     monkeypatch.setattr(SkippingScan, "fetch", counting)
     limits = replace(SIM_CONFIG.limits, query_scanned_max=800)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Callable
 
@@ -286,8 +287,9 @@ def test_lost_heartbeats_are_tolerated() -> None:
 
 
 @pytest.mark.slow
-def test_without_coalesced_heartbeats_plain_ones_carry_the_closed_timestamp() -> None:
+def test_without_coalesced_heartbeats_plain_ones_carry_the_closed_timestamp(monkeypatch) -> None:
     """Simulates an older release without coalesced heartbeats, as during a rolling upgrade."""
+    monkeypatch.setattr("cluster_core.replication.heartbeats.LEVELS_IN_BEATS", math.inf)
 
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
