@@ -186,6 +186,9 @@ class _Branch:
         return _writing(clause, scope)
 
     def _projection(self, clause: tree.Projection) -> None:
+        earlier = self._source[:-1] if clause.everything and clause.final else ()
+        if earlier and all(isinstance(it, tree.Command) for it in earlier):
+            clause = _in_yield_order(clause, self.scope)
         bound, self.scope = bind_projection(clause, self.scope)
         self.clauses += bound
         assert isinstance(bound[0], bound_tree.Projection)
@@ -274,9 +277,16 @@ def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Claus
     if command.projection.everything:
         names = procedure.brief if procedure.brief and not command.has_yield else procedure.gives
         items = [*(tree.Item(Variable(name), name, True) for name in names), *items]
-    chosen = replace(command.projection, everything=False, items=kept + items)
+    chosen = replace(command.projection, everything=False, items=items + kept)
     projection, following = bind_projection(chosen, inner)
     return [bound, *projection], following
+
+
+def _in_yield_order(clause: tree.Projection, scope: Scope) -> tree.Projection:
+    """Expand the ``*`` of a ``RETURN`` after commands, which does not sort its columns."""
+    named = {item.name for item in clause.items}
+    items = [tree.Item(Variable(name), name, True) for name in scope.own if name not in named]
+    return replace(clause, everything=False, items=items + clause.items)
 
 
 def _batching_options(batching: tree.Batching, scope: Scope) -> bound_tree.Batching:
