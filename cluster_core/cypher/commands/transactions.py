@@ -47,30 +47,41 @@ def _constant(value: Datum, *names: str) -> _Columns:
     return dict.fromkeys(names, lambda _: value)
 
 
-DEFAULT_COLUMNS: Final[_Columns] = {
+# A constant stands for what is not recorded, or does not exist, such as a page cache.
+_COLUMNS: Final[_Columns] = {
     "database": attrgetter("database"),
     "transactionId": attrgetter("id"),
     "currentQueryId": lambda it: it.statement_id or "",
+    "outerTransactionId": lambda it: it.outer_id or "",
     "connectionId": attrgetter("connection_id"),
     "clientAddress": attrgetter("client_address"),
     "username": attrgetter("username"),
-    "currentQuery": lambda it: it.statement or "",
-    "startTime": attrgetter("started_at"),
-    "status": _status,
-    "elapsedTime": lambda it: _duration(it.elapsed_ms),
-}
-"""The columns of ``SHOW TRANSACTIONS`` without ``YIELD``."""
-
-_COLUMNS: Final[_Columns] = {
-    **DEFAULT_COLUMNS,
-    "outerTransactionId": lambda it: it.outer_id or "",
     "metaData": attrgetter("metadata"),
+    "currentQuery": lambda it: it.statement or "",
     "parameters": attrgetter("parameters"),
-    "protocol": attrgetter("protocol"),
+    **_constant("", "planner", "runtime"),
+    **_constant([], "indexes"),
+    "startTime": attrgetter("started_at"),
     "currentQueryStartTime": lambda it: it.statement_started_at or "",
-    "currentQueryElapsedTime": lambda it: _duration(it.statement_elapsed_ms),
+    "protocol": attrgetter("protocol"),
+    **_constant(None, "requestUri"),
+    "status": _status,
     "currentQueryStatus": _statement_status,
     "statusDetails": attrgetter("details"),
+    "resourceInformation": _resource_information,
+    "activeLockCount": attrgetter("lock_count"),
+    "currentQueryActiveLockCount": attrgetter("statement_lock_count"),
+    "elapsedTime": lambda it: _duration(it.elapsed_ms),
+    **_constant(None, "cpuTime"),
+    "waitTime": lambda it: _duration(it.waited_ms),
+    **_constant(None, "idleTime"),
+    "currentQueryElapsedTime": lambda it: _duration(it.statement_elapsed_ms),
+    **_constant(None, "currentQueryCpuTime"),
+    "currentQueryWaitTime": lambda it: _duration(it.statement_waited_ms if it.statement else None),
+    **_constant(None, "currentQueryIdleTime", "currentQueryAllocatedBytes"),
+    **_constant(None, "allocatedDirectBytes", "estimatedUsedHeapMemory"),
+    **_constant(0, "pageHits", "pageFaults", "currentQueryPageHits", "currentQueryPageFaults"),
+    **_constant("", "initializationStackTrace"),
     # Not in Neo4j.
     "server": attrgetter("server"),
     "progress": lambda it: {
@@ -79,21 +90,12 @@ _COLUMNS: Final[_Columns] = {
         "changes": it.changes,
         "committedBatches": it.committed_batches,
     },
-    # Locks.
-    "resourceInformation": _resource_information,
-    "waitTime": lambda it: _duration(it.waited_ms),
-    "currentQueryWaitTime": lambda it: _duration(it.statement_waited_ms if it.statement else None),
-    "activeLockCount": attrgetter("lock_count"),
-    "currentQueryActiveLockCount": attrgetter("statement_lock_count"),
-    # There is no page cache.
-    **_constant(0, "pageHits", "pageFaults", "currentQueryPageHits", "currentQueryPageFaults"),
-    # Not recorded.
-    **_constant([], "indexes"),
-    **_constant("", "planner", "runtime", "initializationStackTrace"),
-    **_constant(None, "cpuTime", "idleTime", "currentQueryCpuTime", "currentQueryIdleTime"),
-    **_constant(None, "currentQueryAllocatedBytes", "allocatedDirectBytes"),
-    **_constant(None, "estimatedUsedHeapMemory", "requestUri"),
 }
+DEFAULT_COLUMNS: Final = (
+    *("database", "transactionId", "currentQueryId", "connectionId", "clientAddress"),
+    *("username", "currentQuery", "startTime", "status", "elapsedTime"),
+)
+"""The columns of ``SHOW TRANSACTIONS`` without ``YIELD``."""
 
 
 def _ids(given: Datum) -> list[str]:
@@ -125,7 +127,7 @@ TRANSACTION_COMMANDS: Final = {
         _show,
         optional=1,
         privilege=None,
-        brief=tuple(DEFAULT_COLUMNS),
+        brief=DEFAULT_COLUMNS,
     ),
     "terminate": Procedure(
         "TERMINATE TRANSACTIONS",

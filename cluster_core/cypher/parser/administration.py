@@ -349,7 +349,6 @@ _REFUSALS: Final = {
         *product(("GRANT", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
     ),
     _TOO_FINE: (*product(("SHOW SUPPORTED",), ("PRIVILEGE", "PRIVILEGES")),),
-    _ONLY_PASSWORDS: (*product(("SHOW",), ("USER", "USERS"), ("WITH AUTH",)),),
     "servers are managed with the `kotoba` command, not with Cypher": (
         *product((*_VERBS, "SHOW", "ENABLE"), ("SERVER", "SERVERS")),
         *product(("DEALLOCATE", "REALLOCATE", "DRYRUN")),
@@ -386,9 +385,7 @@ def shown_administration(parser: TokenStream) -> _Shown | None:
         has_name = parser.key not in (END, ";", "YIELD", "WHERE")
         return "databases", [_database(parser)] if has_name else []
     if _accept_noun(parser, "USER"):
-        if parser.keys[parser.position + 1] in _AFTER_NAME:
-            return _shown_privileges(parser, "user", [_names(parser)])
-        return _shown_privileges(parser, "user", []) if parser.key in _AFTER_NAME else ("users", [])
+        return _shown_users(parser)
     is_populated = parser.accept("POPULATED")
     is_all = not is_populated and parser.accept("ALL")
     if _accept_noun(parser, "ROLE"):
@@ -400,6 +397,14 @@ def shown_administration(parser: TokenStream) -> _Shown | None:
         return _shown_privileges(parser, "role", [])
     parser.position = start
     return None
+
+
+def _shown_users(parser: TokenStream) -> _Shown:
+    if parser.accept("WITH", "AUTH"):
+        return "users with auth", []
+    if parser.keys[parser.position + 1] in _AFTER_NAME:
+        return _shown_privileges(parser, "user", [_names(parser)])
+    return _shown_privileges(parser, "user", []) if parser.key in _AFTER_NAME else ("users", [])
 
 
 def _shown_privileges(parser: TokenStream, holder: str, names: list[Expression]) -> _Shown:

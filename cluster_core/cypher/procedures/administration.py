@@ -5,7 +5,7 @@ The rows come from the deployment (``coordinator/administration/``), by the same
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from cluster_core.cypher.procedures.signatures import Procedure, Records
@@ -25,35 +25,37 @@ _IMMUTABLE: Final = {"immutable": _B}
 _DATABASE: Final = {
     **dict.fromkeys(("name", "type"), _S),
     "aliases": _L,
-    **dict.fromkeys(("access", "address", "role"), _S),
+    **dict.fromkeys(("access", "databaseID", "serverID", "address", "role"), _S),
     "writer": _B,
     **dict.fromkeys(("requestedStatus", "currentStatus", "statusMessage"), _S),
     **dict.fromkeys(("default", "home"), _B),
+    **dict.fromkeys(("currentPrimariesCount", "currentSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("requestedPrimariesCount", "requestedSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("creationTime", "lastStartTime", "lastStopTime"), Kind.DATETIME),
+    "store": _S,
+    **dict.fromkeys(("lastCommittedTxn", "replicationLag"), Kind.INTEGER),
     "constituents": _L,
+    "options": Kind.MAP,
 }
 _ONE_DATABASE: Final = {
     name: _DATABASE[name] for name in _DATABASE if name not in ("default", "home")
 }
-_DATABASE_DETAILS: Final = {
-    **dict.fromkeys(("databaseID", "serverID", "store"), _S),
-    **dict.fromkeys(("currentPrimariesCount", "currentSecondariesCount"), Kind.INTEGER),
-    **dict.fromkeys(("requestedPrimariesCount", "requestedSecondariesCount"), Kind.INTEGER),
-    **dict.fromkeys(("creationTime", "lastStartTime", "lastStopTime"), Kind.DATETIME),
-    **dict.fromkeys(("lastCommittedTxn", "replicationLag"), Kind.INTEGER),
-    "options": Kind.MAP,
-}
+_DATABASE_DETAILS: Final = (
+    *("databaseID", "serverID", "currentPrimariesCount", "currentSecondariesCount"),
+    *("requestedPrimariesCount", "requestedSecondariesCount", "creationTime", "lastStartTime"),
+    *("lastStopTime", "store", "lastCommittedTxn", "replicationLag", "options"),
+)
 
 
 def _listing(
     subject: str,
     takes: Mapping[str, Kind],
-    brief: Mapping[str, Kind],
-    details: Mapping[str, Kind] | None = None,
+    columns: Mapping[str, Kind],
+    details: Collection[str] = (),
     *,
     admin: bool = False,
 ) -> tuple[str, Procedure]:
     """``details`` are the columns that only ``YIELD`` returns. Those that a row lacks are null."""
-    columns = {**brief, **(details or {})}
 
     async def body(store: Services, *arguments: Datum) -> Records:
         rows = await store.listing(subject, arguments)
@@ -67,10 +69,20 @@ def _listing(
         optional=len(takes),
         privilege=None,
         admin=admin,
-        brief=[*brief],
+        brief=[name for name in columns if name not in details],
     )
 
 
+async def _users_with_auth(store: Services) -> Records:
+    """A password is the only way for a user to authenticate."""
+    return [
+        [*map(row.get, _USER), "native", {"password": "***", "changeRequired": is_expired}]
+        for row in await store.listing("users", ())
+        for is_expired in [row["passwordChangeRequired"]]
+    ]
+
+
+_COMMAND: Final = {"command": _S} | _IMMUTABLE
 _NAMES: Final = {"names": _L}
 _COMMANDS: Final = {"verb": _S, **_NAMES}
 
@@ -78,22 +90,30 @@ SHOWN: Final = dict(
     (
         _listing("users", {}, _USER, admin=True),
         _listing("current user", {}, _USER),
-        _listing("roles", {"populated": _B}, {"role": _S}, _IMMUTABLE, admin=True),
+        _listing("roles", {"populated": _B}, {"role": _S} | _IMMUTABLE, _IMMUTABLE, admin=True),
         _listing(
             "roles with users",
             {"populated": _B},
-            {"role": _S, "member": _S},
+            {"role": _S, "member": _S} | _IMMUTABLE,
             _IMMUTABLE,
             admin=True,
         ),
         _listing("role privileges", _NAMES, _PRIVILEGE, admin=True),
-        _listing("role privileges as commands", _COMMANDS, {"command": _S}, _IMMUTABLE, admin=True),
+        _listing("role privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE, admin=True),
         _listing("user privileges", _NAMES, _PRIVILEGE | {"user": _S}),
-        _listing("user privileges as commands", _COMMANDS, {"command": _S}, _IMMUTABLE),
+        _listing("user privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE),
         _listing("databases", {"name": _S}, _DATABASE, _DATABASE_DETAILS),
         _listing("default database", {}, _ONE_DATABASE, _DATABASE_DETAILS),
         _listing("home database", {}, _ONE_DATABASE, _DATABASE_DETAILS),
     )
+)
+SHOWN["users with auth"] = Procedure(
+    "SHOW USERS WITH AUTH",
+    {},
+    _USER | {"provider": _S, "auth": Kind.MAP},
+    _users_with_auth,
+    privilege=None,
+    admin=True,
 )
 
 

@@ -155,7 +155,6 @@ async def test_a_command_in_a_transaction_outlasts_its_rollback(node):
         "GRANT LOAD ON ALL DATA TO r",
         "CREATE USER a SET ENCRYPTED PASSWORD '1,ab,cd'",
         "ALTER USER a REMOVE AUTH 'native'",
-        "SHOW USERS WITH AUTH",
     ],
 )
 def test_what_is_finer_than_a_database_is_refused(command):
