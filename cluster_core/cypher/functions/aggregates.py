@@ -315,7 +315,14 @@ TABLE: Final = (
     Aggregate("stDev", (_N,), Kind.FLOAT, start=partial(_Deviation, 1)),
     Aggregate("stDevP", (_N,), Kind.FLOAT, start=partial(_Deviation, 0)),
     *(
-        Aggregate(name, (_N, _N), gives, start=partial(_Percentile, pick), holds_values=True)
+        Aggregate(
+            name,
+            (_N, _N),
+            gives,
+            start=partial(_Percentile, pick),
+            holds_values=True,
+            argument_names=("input", "percentile"),
+        )
         for name, gives, pick in (
             ("percentileDisc", _N, _nearest),
             ("percentileCont", _N, _interpolated),

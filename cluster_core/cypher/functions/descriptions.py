@@ -10,7 +10,7 @@ from cluster_core.cypher.functions.signatures import Signature
 __all__ = ["described"]
 
 _INSTANTS: Final = ("date", "time", "localtime", "datetime", "localdatetime")
-_CONVERTED: Final = ("Boolean", "Integer", "Float", "String")
+_CONVERTED: Final = ("Boolean", "Integer", "Float")
 
 _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
     "Aggregating": {
@@ -48,14 +48,23 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         **{f"to{it}": f"Converts a value to {it.upper()}." for it in _CONVERTED},
         **{f"to{it}OrNull": f"Converts a value to {it.upper()}, or null." for it in _CONVERTED},
     },
-    "Predicate": {"isEmpty": "Tests for an empty list, map or string."},
+    "Predicate": {
+        "isEmpty": "Tests for an empty list, map or string.",
+        "all": "Tests whether a condition holds for every item.",
+        "any": "Tests whether a condition holds for some item.",
+        "none": "Tests whether a condition holds for no item.",
+        "single": "Tests whether a condition holds for exactly one item.",
+        "allReduce": "Tests whether a condition holds after each step of a fold.",
+        "exists": "Tests whether a pattern has a match.",
+        "property_exists": "Tests whether an element has a property.",
+    },
     "List": {
+        "reduce": "Folds the items into one value.",
         "labels": "Returns the labels of a node.",
         "keys": "Returns the keys of a map, or the property names of an element.",
         "nodes": "Returns the nodes of a path.",
         "relationships": "Returns the relationships of a path.",
         "range": "Returns the integers from the first to the last, in steps.",
-        "reverse": "Reverses a list or a string.",
         "tail": "Returns all items but the first.",
         "coll.distinct": "Keeps the first of equal items.",
         "coll.flatten": "Replaces inner lists by their items, down to a depth.",
@@ -66,8 +75,12 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         "coll.max": "Returns the item that sorts last.",
         "coll.sort": "Sorts the items as ORDER BY does.",
         **{f"to{it}List": f"Converts each item to {it.upper()}, or null." for it in _CONVERTED},
+        "toStringList": "Converts each item to STRING, or null.",
     },
     "String": {
+        "reverse": "Reverses a list or a string.",
+        "toString": "Converts a value to STRING.",
+        "toStringOrNull": "Converts a value to STRING, or null.",
         "toLower lower": "Converts a string to lower case.",
         "toUpper upper": "Converts a string to upper case.",
         "trim btrim": "Removes white space or given characters from both ends.",

@@ -61,6 +61,7 @@ TABLE: Final = (
         "db.nameFromElementId",
         (Kind.STRING,),
         Kind.STRING,
+        argument_names=("elementId",),
         body=lambda context, _: context.database,
         needs_context=True,
     ),

@@ -71,17 +71,38 @@ _I: Final = Kind.INTEGER
 _by_item: Final = partial(Function, by_item=True)
 
 TABLE: Final = (
-    _by_item("coll.distinct", (_L,), _L, body=_APOC["apoc.coll.toSet"]),
-    _by_item("coll.flatten", (_L, _I), _L, optional=1, body=_flatten),
-    _by_item("coll.indexOf", (_L, Kind.ANY), _I, body=_index_of),
-    Function("coll.insert", (_L, _I, Kind.ANY), _L, body=_insert, takes_null=True),
-    Function("coll.remove", (_L, _I), _L, body=_remove),
-    _by_item("coll.max", (_L,), Kind.ANY, body=_extreme(max)),
-    _by_item("coll.min", (_L,), Kind.ANY, body=_extreme(min)),
-    _by_item("coll.sort", (_L,), _L, body=_APOC["apoc.coll.sort"], is_metered=True),
-    Function("string.indexOf", (_S, _S), _I, body=str.find),
-    _by_item("string.join", (_L, _S), _S, body=_join),
+    _by_item("coll.distinct", (_L,), _L, body=_APOC["apoc.coll.toSet"], argument_names=("list",)),
+    _by_item(
+        "coll.flatten", (_L, _I), _L, optional=1, body=_flatten, argument_names=("list", "depth")
+    ),
+    _by_item("coll.indexOf", (_L, Kind.ANY), _I, body=_index_of, argument_names=("list", "value")),
     Function(
-        "string.regexReplace", (_S, _S, _S), _S, body=_APOC["apoc.text.replace"], is_metered=True
+        "coll.insert",
+        (_L, _I, Kind.ANY),
+        _L,
+        body=_insert,
+        takes_null=True,
+        argument_names=("list", "index", "value"),
+    ),
+    Function("coll.remove", (_L, _I), _L, body=_remove, argument_names=("list", "index")),
+    _by_item("coll.max", (_L,), Kind.ANY, body=_extreme(max), argument_names=("list",)),
+    _by_item("coll.min", (_L,), Kind.ANY, body=_extreme(min), argument_names=("list",)),
+    _by_item(
+        "coll.sort",
+        (_L,),
+        _L,
+        body=_APOC["apoc.coll.sort"],
+        is_metered=True,
+        argument_names=("list",),
+    ),
+    Function("string.indexOf", (_S, _S), _I, body=str.find, argument_names=("input", "value")),
+    _by_item("string.join", (_L, _S), _S, body=_join, argument_names=("input", "delimiter")),
+    Function(
+        "string.regexReplace",
+        (_S, _S, _S),
+        _S,
+        body=_APOC["apoc.text.replace"],
+        is_metered=True,
+        argument_names=("original", "regex", "replacement"),
     ),
 )

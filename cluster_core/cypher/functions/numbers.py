@@ -70,7 +70,14 @@ TABLE: Final = (
     Function("abs", (_N,), _N, body=lambda it: integer(abs(it)) if type(it) is int else abs(it)),
     Function("sign", (_N,), Kind.INTEGER, body=lambda it: (it > 0) - (it < 0)),
     Function("isNaN", (_N,), Kind.BOOLEAN, body=math.isnan),
-    Function("round", (_N, _N, Kind.STRING), Kind.FLOAT, optional=2, body=_round),
+    Function(
+        "round",
+        (_N, _N, Kind.STRING),
+        Kind.FLOAT,
+        optional=2,
+        body=_round,
+        argument_names=("value", "precision", "mode"),
+    ),
     _whole("ceil", math.ceil),
     _whole("floor", math.floor),
     *(
@@ -84,7 +91,7 @@ TABLE: Final = (
     _real("tanh", math.tanh),
     _real("coth", lambda number: 1 / math.tanh(number) if number else math.nan),
     _real("haversin", lambda angle: (1 - math.cos(angle)) / 2),
-    Function("atan2", (_N, _N), Kind.FLOAT, body=math.atan2),
+    Function("atan2", (_N, _N), Kind.FLOAT, body=math.atan2, argument_names=("y", "x")),
     Function("e", (), Kind.FLOAT, body=lambda: math.e),
     Function("pi", (), Kind.FLOAT, body=lambda: math.pi),
     Function(

@@ -38,6 +38,18 @@ def _point(source: Datum) -> Point | None:
 
 TABLE: Final = (
     Function("point", (Kind.MAP | Kind.ELEMENT,), Kind.POINT, body=_point, reads_records=True),
-    _OfPoints("point.distance", (Kind.POINT,) * 2, Kind.FLOAT, body=distance),
-    _OfPoints("point.withinBBox", (Kind.POINT,) * 3, Kind.BOOLEAN, body=is_within_box),
+    _OfPoints(
+        "point.distance",
+        (Kind.POINT,) * 2,
+        Kind.FLOAT,
+        body=distance,
+        argument_names=("from", "to"),
+    ),
+    _OfPoints(
+        "point.withinBBox",
+        (Kind.POINT,) * 3,
+        Kind.BOOLEAN,
+        body=is_within_box,
+        argument_names=("point", "lowerLeft", "upperRight"),
+    ),
 )

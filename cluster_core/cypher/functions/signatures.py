@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import inspect
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
+from json import dumps
 from typing import Protocol, TypeVar
 
 from cluster_core.common.ports import Random
@@ -15,7 +17,16 @@ from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
-__all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Meter", "Signature"]
+__all__ = [
+    "Accumulator",
+    "Aggregate",
+    "Function",
+    "FunctionContext",
+    "Meter",
+    "Signature",
+    "defaults_of",
+    "literals",
+]
 
 T = TypeVar("T")
 
@@ -67,6 +78,15 @@ class Signature:
     """The function costs about a microsecond per list item, like a comparison."""
     description: str = ""
     argument_names: tuple[str, ...] = ()
+    """Without them, the only argument is called ``input``."""
+    default_texts: tuple[str, ...] = ()
+    """The defaults of the ``optional`` arguments. Without them, each arity is an overload."""
+
+    @property
+    def arguments(self) -> dict[str, Kind]:
+        return dict(
+            zip(self.argument_names or ("input",) * len(self.takes), self.takes, strict=True)
+        )
 
     def accepts_count(self, count: int) -> bool:
         least = len(self.takes) - self.optional
@@ -79,6 +99,18 @@ class Signature:
     def refusal(self, index: int, value: Datum) -> CypherError:
         message = f"{self.name}() takes {self.kind_at(index)}, not {kind_of(value)}"
         return type_error(message, "InvalidArgumentValue")
+
+
+def defaults_of(body: Callable[..., object], count: int) -> list[Datum]:
+    """Return the defaults of the last ``count`` parameters of ``body``. Unknown ones are null."""
+    parameters = inspect.signature(body).parameters.values() if count else ()
+    positional = [it for it in parameters if it.kind <= it.POSITIONAL_OR_KEYWORD]
+    defaults = [None] * count + [it.default for it in positional if it.default is not it.empty]
+    return defaults[len(defaults) - count :]
+
+
+def literals(values: Iterable[Datum]) -> tuple[str, ...]:
+    return tuple(dumps(value, default=str) for value in values)
 
 
 @dataclass(frozen=True, kw_only=True)

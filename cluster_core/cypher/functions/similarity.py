@@ -28,7 +28,14 @@ def _function(name: str, similarity: Similarity) -> Function:
             )
         return float(similarity.scores(first[None], second)[0])
 
-    return Function(name, (Kind.LIST, Kind.LIST), Kind.FLOAT, body=score, is_metered=True)
+    return Function(
+        name,
+        (Kind.LIST, Kind.LIST),
+        Kind.FLOAT,
+        body=score,
+        is_metered=True,
+        argument_names=("a", "b"),
+    )
 
 
 TABLE: Final = tuple(_function(name, similarity) for name, similarity in BY_FUNCTION.items())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from cluster_core.cypher.arithmetic import text_of
@@ -17,15 +17,16 @@ from cluster_core.graph.model.temporal.zones import zone_from_text
 __all__ = ["TABLE"]
 
 _MILLISECOND_NS: Final = 10**6
+_IMPLIED: Final = "DEFAULT_TEMPORAL_ARGUMENT"
+"""Neo4j's name for a default that no literal expresses, such as the current time."""
 
 
 def _function(
     name: str,
-    takes: tuple[Kind, ...],
+    takes: Mapping[str, Kind],
     gives: Kind,
     make: Callable[..., Datum],
-    *,
-    optional: int = 0,
+    *default_texts: str,
     needs_context: bool = False,
     takes_null: bool = False,
 ) -> Function:
@@ -38,7 +39,15 @@ def _function(
             raise argument_error(f"{name}(): {error}") from None
 
     return Function(
-        name, takes, gives, optional, body=body, needs_context=needs_context, takes_null=takes_null
+        name,
+        tuple(takes.values()),
+        gives,
+        len(default_texts),
+        argument_names=tuple(takes),
+        default_texts=default_texts,
+        body=body,
+        needs_context=needs_context,
+        takes_null=takes_null,
     )
 
 
@@ -74,15 +83,22 @@ def _of_instants(name: str) -> Iterator[Function]:
         return constructors.truncated(name, unit, value, fields or {}, now_ns)
 
     gives = KINDS[TEMPORAL_TYPES[name]]
-    sources = Kind.STRING | Kind.MAP | Kind.INSTANT
-    yield _function(name, (sources, Kind.STRING), gives, make, optional=2, needs_context=True)
+    takes = {"input": Kind.STRING | Kind.MAP | Kind.INSTANT, "pattern": Kind.STRING}
+    yield _function(name, takes, gives, make, _IMPLIED, _IMPLIED, needs_context=True)
     for clock in ("transaction", "statement", "realtime"):
         yield _function(
-            f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_context=True
+            f"{name}.{clock}", {"timezone": Kind.STRING}, gives, now, _IMPLIED, needs_context=True
         )
-    takes = (Kind.STRING, Kind.INSTANT, Kind.MAP)
+    takes = {"unit": Kind.STRING, "input": Kind.INSTANT, "fields": Kind.MAP}
     yield _function(
-        f"{name}.truncate", takes, gives, truncate, optional=2, needs_context=True, takes_null=True
+        f"{name}.truncate",
+        takes,
+        gives,
+        truncate,
+        _IMPLIED,
+        "null",
+        needs_context=True,
+        takes_null=True,
     )
 
 
@@ -102,30 +118,38 @@ def _format(meter: Meter, value: Instant | Duration, pattern: str | None = None)
         raise argument_error(f"format(): {error}") from None
 
 
-_TWO: Final = (Kind.INSTANT, Kind.INSTANT)
+_TWO: Final = {"from": Kind.INSTANT, "to": Kind.INSTANT}
 
 TABLE: Final = (
     *(each for name in TEMPORAL_TYPES if name != "duration" for each in _of_instants(name)),
     _function(
         "datetime.fromEpoch",
-        (Kind.INTEGER, Kind.INTEGER),
+        {"seconds": Kind.INTEGER, "nanoseconds": Kind.INTEGER},
         Kind.DATETIME,
         lambda seconds, nanos: zoned(seconds * SECOND_NS + nanos, 0),
     ),
     _function(
         "datetime.fromEpochMillis",
-        (Kind.INTEGER,),
+        {"milliseconds": Kind.INTEGER},
         Kind.DATETIME,
         lambda millis: zoned(millis * _MILLISECOND_NS, 0),
     ),
     _function(
         "duration",
-        (Kind.STRING | Kind.MAP | Kind.DURATION, Kind.STRING),
+        {"input": Kind.STRING | Kind.MAP | Kind.DURATION, "pattern": Kind.STRING},
         Kind.DURATION,
         _duration,
-        optional=1,
+        _IMPLIED,
     ),
-    Function("format", (Kind.TEMPORAL, Kind.STRING), Kind.STRING, 1, body=_format, is_metered=True),
+    Function(
+        "format",
+        (Kind.TEMPORAL, Kind.STRING),
+        Kind.STRING,
+        1,
+        body=_format,
+        is_metered=True,
+        argument_names=("value", "pattern"),
+    ),
     _function("duration.between", _TWO, Kind.DURATION, arithmetic.between),
     _function("duration.inMonths", _TWO, Kind.DURATION, arithmetic.in_months),
     _function("duration.inDays", _TWO, Kind.DURATION, arithmetic.in_days),

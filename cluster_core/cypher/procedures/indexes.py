@@ -182,13 +182,13 @@ async def _named(store: Schema, name: str) -> Index:
     raise argument_error(message).coded("Schema.IndexNotFound")
 
 
-async def _await_indexes(store: Schema, _seconds: int | None = None) -> Records:
+async def _await_indexes(store: Schema, _seconds: int | None = 300) -> Records:
     while not _is_built(await store.indexes()):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
 
 
-async def _await_index(store: Schema, name: str, _seconds: int | None = None) -> Records:
+async def _await_index(store: Schema, name: str, _seconds: int | None = 300) -> Records:
     while not _is_built([await _named(store, name)]):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
@@ -210,7 +210,7 @@ TABLE: Final = (
         {"timeOutSeconds": Kind.INTEGER},
         {},
         _await_indexes,
-        "Waits until all indexes are built, up to the statement's timeout.",
+        "Waits until all indexes are built. Only the statement's timeout ends the wait.",
         optional=1,
     ),
     Procedure(
@@ -218,7 +218,7 @@ TABLE: Final = (
         {"indexName": Kind.STRING, "timeOutSeconds": Kind.INTEGER},
         {},
         _await_index,
-        "Waits until an index is built, up to the statement's timeout.",
+        "Waits until an index is built. Only the statement's timeout ends the wait.",
         optional=1,
     ),
     Procedure(

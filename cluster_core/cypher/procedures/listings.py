@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from cluster_core.common.reports.deployment import Setting
 from cluster_core.cypher.functions import FUNCTIONS, Signature
 from cluster_core.cypher.functions.descriptions import described
+from cluster_core.cypher.functions.special_forms import SPECIAL_FORMS
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES, GRAPH_FUNCTIONS, PROCEDURES
 from cluster_core.cypher.procedures.signatures import (
     Procedure,
     Records,
-    function_arguments,
+    defaults_by_name,
     function_signature,
     type_text,
 )
@@ -65,7 +67,8 @@ _SETTING: Final = {
 }
 
 
-def _fields(kinds: Mapping[str, Kind], defaults: Mapping[str, str]) -> list[dict[str, Datum]]:
+def _fields(kinds: Mapping[str, Kind], default_texts: Sequence[str] = ()) -> list[dict[str, Datum]]:
+    defaults = defaults_by_name(kinds, default_texts)
     return [
         {"name": name, "type": type_text(kind), "description": "", "isDeprecated": False}
         | ({"default": defaults[name]} if name in defaults else {})
@@ -96,7 +99,7 @@ def _procedure(it: Procedure, roles: Mapping[str, set[str]]) -> list[Datum]:
     needed = it.privileges
     return [
         *(it.name, it.description, _mode(it), "access" not in needed, it.signature),
-        *(_fields(it.takes, it.default_texts), _fields(it.gives, {}), it.admin),
+        *(_fields(it.takes, it.default_texts), _fields(it.gives), it.admin),
         [role for role, held in roles.items() if needed <= held],
         *([], False, None, {"deprecated": False}),
     ]
@@ -116,7 +119,7 @@ def _function(it: Signature, roles: list[str]) -> list[Datum]:
     return [
         *(it.name, *described(it), function_signature(it), _is_built_in(it)),
         *(
-            _fields(function_arguments(it), {}),
+            _fields(it.arguments, it.default_texts),
             type_text(it.gives),
             it.name.lower() in ALL_AGGREGATES,
         ),
@@ -129,9 +132,23 @@ def _is_built_in(function: Signature) -> bool:
     return not function.name.startswith(("apoc.", "gds."))
 
 
+def _overloads(function: Signature) -> Iterator[Signature]:
+    """Yield a signature for each arity, unless defaults express them all."""
+    if not function.default_texts:
+        for count in range(len(function.takes) - function.optional, len(function.takes)):
+            names = function.argument_names[:count]
+            yield replace(function, takes=function.takes[:count], argument_names=names)
+    yield function
+
+
 async def _functions(store: Services, is_built_in: bool | None) -> Records:
     waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
-    functions = (it for _, it in sorted((FUNCTIONS | ALL_AGGREGATES | waiting).items()))
+    overloads = {
+        (it.name.lower(), len(it.takes)): it
+        for function in (*(FUNCTIONS | ALL_AGGREGATES | waiting).values(), *SPECIAL_FORMS)
+        for it in _overloads(function)
+    }
+    functions = (it for _, it in sorted(overloads.items()))
     roles = [role for role, held in (await _executors(store)).items() if "access" in held]
     return (_function(it, roles) for it in functions if is_built_in in (None, _is_built_in(it)))
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from json import dumps
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext, Signature
-from cluster_core.cypher.functions.signatures import Meter
+from cluster_core.cypher.functions.signatures import Meter, defaults_of, literals
+from cluster_core.cypher.functions.special_forms import SpecialForm
 from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
@@ -27,11 +27,17 @@ __all__ = [
     "Records",
     "RowCollector",
     "built_in",
-    "function_arguments",
+    "defaults_by_name",
     "function_signature",
     "graph_scan_cost",
     "type_text",
 ]
+
+_TYPE_NAMES: Final = {
+    Kind.LIST: "LIST<ANY>",
+    Kind.TIME: "ZONED TIME",
+    Kind.DATETIME: "ZONED DATETIME",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,19 +188,18 @@ class Procedure:
             self.optional,
             description=self.description,
             argument_names=names,
+            default_texts=self.default_texts,
         )
 
     @property
-    def default_texts(self) -> dict[str, str]:
-        """The default values as literals, by the name of their argument."""
-        return dict(zip(reversed([*self.takes]), map(dumps, reversed(self.defaults)), strict=False))
+    def default_texts(self) -> tuple[str, ...]:
+        return literals(self.defaults or defaults_of(self.body, self.optional))
 
     @property
     def signature(self) -> str:
-        defaults = {name: f" = {text}" for name, text in self.default_texts.items()}
-        takes = (f"{it}{defaults.get(it, '')} :: {type_text(of)}" for it, of in self.takes.items())
-        gives = (f"{it} :: {type_text(of)}" for it, of in self.gives.items())
-        return f"{self.name}({', '.join(takes)}) :: ({', '.join(gives)})"
+        """Without outputs it has no result list: Neo4j Browser fails on an empty one."""
+        call = f"{self.name}({_declarations(self.takes, self.default_texts)})"
+        return f"{call} :: ({_declarations(self.gives)})" if self.gives else call
 
 
 class RowCollector(Protocol):
@@ -216,7 +221,7 @@ class ProceduralAggregate(Signature):
     @property
     def as_procedure(self) -> Procedure:
         """The aggregate of one row. It gives an :class:`Invocation` its name and privileges."""
-        takes, gives = function_arguments(self), {"value": self.gives}
+        takes, gives = self.arguments, {"value": self.gives}
         return built_in(self.name, takes, gives, self._aggregate, self.description)
 
     async def _aggregate(self, call: Invocation, *arguments: Datum) -> Records:
@@ -224,14 +229,22 @@ class ProceduralAggregate(Signature):
         return [[await collector.result()]]
 
 
-def function_arguments(function: Signature) -> dict[str, Kind]:
-    numbered = [f"input{number or ''}" for number in range(len(function.takes))]
-    return dict(zip(function.argument_names or numbered, function.takes, strict=True))
+def defaults_by_name(names: Iterable[str], default_texts: Sequence[str]) -> dict[str, str]:
+    """Pair the defaults with the last of ``names``."""
+    return dict(zip(reversed([*names]), reversed(default_texts), strict=False))
+
+
+def _declarations(kinds: Mapping[str, Kind], default_texts: Sequence[str] = ()) -> str:
+    defaults = {it: f" = {text}" for it, text in defaults_by_name(kinds, default_texts).items()}
+    return ", ".join(f"{it}{defaults.get(it, '')} :: {type_text(of)}" for it, of in kinds.items())
 
 
 def function_signature(function: Signature) -> str:
-    takes = (f"{name} :: {type_text(kind)}" for name, kind in function_arguments(function).items())
-    return f"{function.name}({', '.join(takes)}) :: {type_text(function.gives)}"
+    if isinstance(function, SpecialForm):
+        takes = function.syntax
+    else:
+        takes = _declarations(function.arguments, function.default_texts)
+    return f"{function.name}({takes}) :: {type_text(function.gives)}"
 
 
 def built_in(
@@ -257,5 +270,4 @@ def type_text(kind: Kind) -> str:
     """Format a type for a signature: ``INTEGER | FLOAT``."""
     if kind is Kind.ANY:
         return "ANY"
-    zoned = (Kind.TIME, Kind.DATETIME)
-    return " | ".join(f"{'ZONED ' * (it in zoned)}{it.name}".replace("_", " ") for it in kind)
+    return " | ".join(_TYPE_NAMES.get(it) or f"{it.name}".replace("_", " ") for it in kind)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import wraps
 from typing import Final
 
 from cluster_core.cypher.arithmetic import integer, text_of
@@ -201,6 +202,7 @@ def _declared(
 ) -> Function:
     name = signature.partition("(")[0]
 
+    @wraps(body)
     def checked(*arguments: Datum) -> Datum:
         try:
             return body(*arguments)

@@ -10,7 +10,7 @@ from operator import or_
 from typing import Final
 
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.functions.signatures import Function, defaults_of, literals
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 
 __all__ = ["apoc", "entries_of", "items_of", "to_boolean"]
@@ -22,7 +22,8 @@ _FALSE_TEXTS: Final = ("", "0", "false", "no")
 def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: bool) -> Function:
     """Declare a function as in ``coll.flatten(coll LIST, recursive BOOLEAN?) LIST``.
 
-    ``?`` marks an optional argument. A node or a relationship is accepted for a map.
+    ``?`` marks an optional argument, whose default is that of ``body``.
+    A node or a relationship is accepted for a map.
     A null argument makes the result null, unless its type ends in ``|NULL``, or ``takes_null``
     is set for all of them.
     """
@@ -30,6 +31,7 @@ def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: 
     arguments = dict(it.rstrip("?").split() for it in listed.split(", ") if it)
     declared = [text.removesuffix("|NULL") for text in arguments.values()]
     takes = tuple(_KEYED if text == "MAP" else _kind(text) for text in declared)
+    defaults = defaults_of(body, listed.count("?"))
     if "|NULL" in listed:
         is_strict = [not text.endswith("|NULL") for text in arguments.values()]
         leading = [False] * (flags.get("needs_context", False) + flags.get("is_metered", False))
@@ -38,10 +40,11 @@ def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: 
         f"apoc.{name}",
         takes,
         _kind(gives.strip()),
-        optional=listed.count("?"),
+        optional=len(defaults),
         by_item=True,
         description=description,
         argument_names=tuple(arguments),
+        default_texts=literals(defaults),
         body=body,
         reads_records=True,
         **flags,

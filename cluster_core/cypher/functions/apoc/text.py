@@ -6,7 +6,7 @@ import base64
 import re
 import unicodedata
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import partial, wraps
 from itertools import groupby
 from operator import ne
 from typing import Final
@@ -31,6 +31,7 @@ _UMLAUTS: Final = str.maketrans(dict(zip("äöüÄÖÜß", ("ae", "oe", "ue") * 
 def _by_character(signature: str, body: Callable[..., Datum], description: str) -> Function:
     """Declare a function that takes up to half a microsecond per character."""
 
+    @wraps(body)
     def metered(meter: Meter, *arguments: Datum) -> Datum:
         meter.charge(sum(len(it) for it in arguments if type(it) is str) // 2)
         return bounded(body(*arguments))

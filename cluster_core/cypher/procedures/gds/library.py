@@ -107,6 +107,7 @@ PROJECT: Final = ProceduralAggregate(
     optional=3,
     description="Builds a named graph from rows of nodes and relationships.",
     argument_names=("graphName", "sourceNode", "targetNode", "dataConfig", "configuration"),
+    default_texts=("null",) * 3,
     start=CypherProjection,
 )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from contextlib import contextmanager
 from itertools import count
 
@@ -11,7 +12,9 @@ import pytest_asyncio
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.procedures import PROCEDURES, Procedure, register, unregister
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.procedures.signatures import built_in
 from cluster_core.cypher.values import Kind
 from cluster_core.errors import TooLarge
@@ -230,6 +233,33 @@ async def test_a_signature_shows_the_default_arguments(town):
     statement = "SHOW PROCEDURES YIELD name, signature WHERE name = $name RETURN signature"
     shown = await value_of(town, statement, name="apoc.meta.schema")
     assert shown == "apoc.meta.schema(config = {} :: MAP) :: (value :: MAP)"
+    shown = await value_of(town, statement, name="db.awaitIndexes")
+    assert shown == "db.awaitIndexes(timeOutSeconds = 300 :: INTEGER)"
+
+
+async def test_a_function_is_listed_with_its_defaults_or_once_for_each_arity(town):
+    statement = "SHOW FUNCTIONS YIELD name, signature WHERE name IN $names RETURN signature"
+    assert await rows_of(town, statement, names=["apoc.text.slug", "exists", "substring"]) == [
+        ['apoc.text.slug(text :: STRING, delimiter = "-" :: STRING) :: STRING'],
+        ["exists(input :: ANY) :: BOOLEAN"],
+        ["substring(original :: STRING, start :: INTEGER) :: STRING"],
+        ["substring(original :: STRING, start :: INTEGER, length :: INTEGER) :: STRING"],
+    ]
+
+
+async def test_the_listed_arities_of_a_function_are_those_that_it_accepts(town):
+    listed = defaultdict(set)
+    for name, arguments in await rows_of(town, "SHOW FUNCTIONS YIELD name, argumentDescription"):
+        required = sum("default" not in argument for argument in arguments)
+        listed[name].update(range(required, len(arguments) + 1))
+    for function in (FUNCTIONS | ALL_AGGREGATES).values():
+        accepted = {*filter(function.accepts_count, range(len(function.takes) + 1))}
+        assert listed[function.name] == accepted or function.name == "trim", function.name
+
+
+async def test_return_star_keeps_the_order_of_yield(town):
+    result = await town.execute_cypher("SHOW INDEXES YIELD type AS z, name RETURN *, 1 AS a")
+    assert result.columns == ["z", "name", "a"]
 
 
 async def test_only_an_admin_may_call_an_admin_procedure_or_ask_about_other_keys(town):
