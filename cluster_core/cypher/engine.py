@@ -30,7 +30,7 @@ from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.binder.queries import bind_statement
-from cluster_core.cypher.binder.review import review
+from cluster_core.cypher.binder.review import review, review_preamble
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.commands.administration import AdministrationProgram
 from cluster_core.cypher.commands.schema import SchemaProgram
@@ -178,7 +178,7 @@ def _exceeds_memory(error: TooLarge) -> bool:
 
 
 def review_of(program: Program) -> Review:
-    return program.review if isinstance(program, _QueryProgram) else NOTHING_TO_REVIEW
+    return program.review if isinstance(program, _REVIEWED) else NOTHING_TO_REVIEW
 
 
 def _program(
@@ -194,6 +194,8 @@ def _program(
     else:
         program = SchemaProgram(statement.body, statement.mode, arguments)
     program.fingerprint = fingerprint_of(literals.fingerprint if literals else text)
+    info = program._info if isinstance(program, _QueryProgram) else None
+    program.review = review_preamble(program.review, statement, text, info)
     if statement.use or statement.inner_use:
         needs = program.requirements._replace(use=statement.use, inner_use=statement.inner_use)
         program.requirements = needs
@@ -685,4 +687,5 @@ class _ProgramCache:
             self._characters -= oldest.size
 
 
+_REVIEWED: Final = (_QueryProgram, SchemaProgram, AdministrationProgram)
 _programs: Final = _ProgramCache()

@@ -1,6 +1,6 @@
 """Notifications: warnings and advice about a statement that has succeeded.
 
-Codes, titles, severities and categories are those of Neo4j, because drivers and tools match them.
+Codes, GQL statuses, severities and categories are those of Neo4j, because tools match them.
 """
 
 from __future__ import annotations
@@ -15,13 +15,14 @@ from msgspec.structs import replace
 __all__ = [
     "NOTHING_TO_REVIEW",
     "UNSTABLE_PAGE",
+    "Mistake",
     "Name",
     "NameKind",
     "Notification",
     "Position",
     "Review",
-    "cartesian_product",
     "gql_status_of",
+    "notification_of",
     "unknown_name",
     "unreachable_servers",
 ]
@@ -29,6 +30,19 @@ __all__ = [
 NameKind = Literal["label", "type", "key"]
 Name = tuple[NameKind, str]
 """A label, a relationship type or a property key."""
+Severity = Literal["WARNING", "INFORMATION"]
+Category = Literal["UNRECOGNIZED", "PERFORMANCE", "TOPOLOGY", "GENERIC", "UNSUPPORTED"]
+MistakeKind = Literal[
+    "cartesian product",
+    "missing parameters",
+    "unsatisfiable type",
+    "runtime",
+    "shadowed variable",
+    "optional procedure",
+    "optional subquery",
+]
+
+_SUBJECT_CHARACTERS_MAX: Final = 1_000
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -43,9 +57,17 @@ class Notification(msgspec.Struct, frozen=True):
     code: str
     title: str
     description: str
-    severity: Literal["WARNING", "INFORMATION"]
-    category: Literal["UNRECOGNIZED", "PERFORMANCE", "TOPOLOGY"]
+    severity: Severity
+    category: Category
     position: Position
+
+
+class Mistake(NamedTuple):
+    """A part of a statement that is valid, but probably not what its author meant."""
+
+    start: int
+    kind: MistakeKind
+    subject: str = ""
 
 
 class Review(NamedTuple):
@@ -55,14 +77,32 @@ class Review(NamedTuple):
     """Those that hold whatever the graph contains."""
     names: Mapping[Name, int]
     """The names that it reads and does not create, each with an offset at or before it."""
+    parameters: Mapping[str, int] = {}
+    """After ``EXPLAIN``, which runs without them: the offset of each parameter."""
+    type_parameters: Mapping[str, int] = {}
+    """The offset of each relationship pattern with ``:$($name)``, by that name."""
+
+    def of_parameters(self, text: str, given: Mapping[str, object]) -> tuple[Notification, ...]:
+        """Return the notifications that depend on the ``given`` parameters."""
+        mistakes = [
+            Mistake(start, "unsatisfiable type")
+            for name, start in self.type_parameters.items()
+            if isinstance(types := given.get(name), list) and any(it != types[0] for it in types)
+        ]
+        if missing := [name for name in self.parameters if name not in given]:
+            start = self.parameters[missing[0]]
+            mistakes.append(Mistake(start, "missing parameters", ", ".join(missing)))
+        return tuple(notification_of(mistake, text) for mistake in mistakes)
 
     def moved(self, text: str, offset_of: Callable[[int], int]) -> Review:
-        """Return these findings at their places in an equivalent ``text``."""
+        """Return these findings at their places in an equivalent ``text`` without ``EXPLAIN``."""
         notifications = tuple(
             replace(found, position=_position(text, offset_of(found.position.offset)))
             for found in self.notifications
         )
-        return Review(notifications, {name: offset_of(at) for name, at in self.names.items()})
+        names = {name: offset_of(at) for name, at in self.names.items()}
+        types = {name: offset_of(at) for name, at in self.type_parameters.items()}
+        return Review(notifications, names, type_parameters=types)
 
 
 NOTHING_TO_REVIEW: Final = Review((), {})
@@ -75,12 +115,95 @@ class _Kind(NamedTuple):
     condition: str
 
 
-_CARTESIAN_PRODUCT: Final = _Kind(
-    "Neo.ClientNotification.Statement.CartesianProduct",
-    "This query builds a cartesian product between disconnected patterns.",
-    "03N90",
-    "info: cartesian product",
-)
+class _Advice(NamedTuple):
+    kind: _Kind
+    severity: Severity
+    category: Category
+    description: str
+    """``{}`` stands for the subject of a :class:`Mistake`."""
+
+
+def _kind(code: str, title: str, gql_status: str, condition: str) -> _Kind:
+    return _Kind(f"Neo.ClientNotification.Statement.{code}", title, gql_status, condition)
+
+
+_MISTAKES: Final[dict[MistakeKind, _Advice]] = {
+    "cartesian product": _Advice(
+        _kind(
+            "CartesianProduct",
+            "This query builds a cartesian product between disconnected patterns.",
+            "03N90",
+            "info: cartesian product",
+        ),
+        "INFORMATION",
+        "PERFORMANCE",
+        "The patterns of this MATCH are not connected, so every match of one is combined with "
+        "every match of the others. That is slow if several of them match many rows.",
+    ),
+    "missing parameters": _Advice(
+        _kind(
+            "ParameterNotProvided", "A parameter has no value.", "01N60", "warn: parameter missing"
+        ),
+        "WARNING",
+        "GENERIC",
+        "Without EXPLAIN, this statement would fail. Missing parameters: {}",
+    ),
+    "unsatisfiable type": _Advice(
+        _kind(
+            "UnsatisfiableRelationshipTypeExpression",
+            "No relationship can match this type expression.",
+            "01N61",
+            "warn: unsatisfiable relationship type expression",
+        ),
+        "WARNING",
+        "GENERIC",
+        "A relationship has one type, and no type fits this expression. For alternatives, use `|`.",
+    ),
+    "runtime": _Advice(
+        _kind(
+            "RuntimeUnsupportedWarning",
+            "The runtime option has no effect.",
+            "01N40",
+            "warn: unsupported runtime",
+        ),
+        "WARNING",
+        "UNSUPPORTED",
+        "There is only one runtime, so the statement runs as it would without this option.",
+    ),
+    "shadowed variable": _Advice(
+        _kind(
+            "SubqueryVariableShadowing",
+            "A subquery declares a name that is also used outside.",
+            "03N60",
+            "info: subquery variable shadowing",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "Here `{}` is a new variable. To use the outer one, import it in `CALL (…)`.",
+    ),
+    "optional procedure": _Advice(
+        _kind(
+            "RedundantOptionalProcedure",
+            "OPTIONAL has no effect on this procedure call.",
+            "03N61",
+            "info: redundant optional procedure",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "{}() yields no columns, so the call keeps every row anyway.",
+    ),
+    "optional subquery": _Advice(
+        _kind(
+            "RedundantOptionalSubquery",
+            "OPTIONAL has no effect on this subquery.",
+            "03N62",
+            "info: redundant optional subquery",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "The subquery returns no columns, so the call keeps every row anyway.",
+    ),
+}
 _UNKNOWN: Final[dict[NameKind, _Kind]] = {
     "label": _Kind(
         "Neo.ClientNotification.Statement.UnknownLabelWarning",
@@ -124,7 +247,12 @@ _UNREACHABLE: Final = _Kind(
 )
 _BY_CODE: Final = {
     kind.code: kind
-    for kind in (_CARTESIAN_PRODUCT, _UNSTABLE_PAGE, _UNREACHABLE, *_UNKNOWN.values())
+    for kind in (
+        _UNSTABLE_PAGE,
+        _UNREACHABLE,
+        *_UNKNOWN.values(),
+        *(advice.kind for advice in _MISTAKES.values()),
+    )
 }
 _ABSENCE: Final = {
     "label": "No node has the label",
@@ -146,14 +274,11 @@ def unknown_name(name: Name, text: str, start: int) -> Notification:
     return Notification(kind.code, kind.title, description, "WARNING", "UNRECOGNIZED", position)
 
 
-def cartesian_product(text: str, start: int) -> Notification:
-    """Build the advice about the ``MATCH`` clause at ``start``."""
-    kind, position = _CARTESIAN_PRODUCT, _position(text, start)
-    description = (
-        "The patterns of this MATCH are not connected, so every match of one is combined with "
-        "every match of the others. That is slow if several of them match many rows."
-    )
-    return Notification(kind.code, kind.title, description, "INFORMATION", "PERFORMANCE", position)
+def notification_of(mistake: Mistake, text: str) -> Notification:
+    kind, severity, category, template = _MISTAKES[mistake.kind]
+    description = template.format(mistake.subject[:_SUBJECT_CHARACTERS_MAX])
+    position = _position(text, mistake.start)
+    return Notification(kind.code, kind.title, description, severity, category, position)
 
 
 def unreachable_servers(names: list[str]) -> Notification:

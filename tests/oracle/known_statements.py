@@ -36,10 +36,8 @@ _RESTRICTIONS: Final = (
 
 _ADVICE: Final = {
     *("CartesianProduct", "DynamicProperty", "EagerOperator", "ExhaustiveShortestPath"),
-    *("FeatureDeprecationWarning", "IndexOrConstraintAlreadyExists", "ParameterNotProvided"),
-    *("IndexOrConstraintDoesNotExist", "RedundantOptionalSubquery", "RuntimeUnsupportedWarning"),
-    *("SubqueryVariableShadowing", "UnboundedVariableLengthPattern", "AggregationSkippedNull"),
-    *("UnsatisfiableRelationshipTypeExpression", "RepeatedRelationshipReference"),
+    *("FeatureDeprecationWarning", "IndexOrConstraintAlreadyExists", "AggregationSkippedNull"),
+    *("IndexOrConstraintDoesNotExist", "UnboundedVariableLengthPattern"),
 }
 """Kotoba has only the first, for fewer statements."""
 _BAD_INDEX: Final = "^properties: must be distinct|^There is no full-text analyzer"

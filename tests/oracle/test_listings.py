@@ -6,10 +6,6 @@ import re
 from collections import defaultdict
 
 import pytest
-from neo4j import GraphDatabase
-
-from tests.neo4j_server import real_neo4j
-from tests.oracle.runs import kotoba_url
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -34,18 +30,6 @@ FURTHER_ARGUMENTS = {
 """Newer releases of Neo4j have them too."""
 OTHER_TYPES = {"avg", "datetime.fromepoch", "datetime.fromepochmillis"}
 """Neo4j declares an integer mean, and times since the epoch as floats."""
-
-
-@pytest.fixture(scope="module")
-def both(tmp_path_factory):
-    """A function that returns the results of a statement on Neo4j and on Kotoba."""
-    with (
-        real_neo4j(tmp_path_factory.mktemp("neo4j")) as server,
-        kotoba_url() as url,
-        GraphDatabase.driver(server.url, auth=None, telemetry_disabled=True) as theirs,
-        GraphDatabase.driver(url, auth=None) as ours,
-    ):
-        yield lambda text: [it.execute_query(text, database_="neo4j") for it in (theirs, ours)]
 
 
 @pytest.mark.parametrize("subject", SUBJECTS)

@@ -8,6 +8,7 @@ from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import require
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
 from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser.clauses import CallProcedure
 from cluster_core.cypher.parser.expressions import Expression, Parameter, Variable
 from cluster_core.cypher.parser.unsupported import advice_on
@@ -38,6 +39,8 @@ def bind_call(
     if procedure.in_transactions and (scope.info.depth or call.optional):
         message = f"{procedure.name}() commits batches, so it cannot be optional or in a subquery"
         raise syntax_error("InvalidClauseComposition", message, call.start)
+    if call.optional and not outputs:
+        scope.info.mistakes.append(Mistake(call.start, "optional procedure", procedure.name))
     scope.info.privileges = procedure.privileges.union(scope.info.privileges or ())
     scope.info.graphs += procedure.scans_graph
     scope.info.has_guards |= procedure.is_guard

@@ -24,6 +24,7 @@ from cluster_core.cypher.binder.expressions import (
 )
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.labels import bind_label_values
+from cluster_core.cypher.binder.mistakes import shadowed_variables
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
 from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
@@ -31,6 +32,7 @@ from cluster_core.cypher.binder.search import bind_search
 from cluster_core.cypher.binder.type_inference import item_kind, kind, require
 from cluster_core.cypher.commands.transactions import TRANSACTION_COMMANDS
 from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
@@ -215,6 +217,9 @@ class _Branch:
                 imported = Scope(info, {it.name: scope.use(it).index for it in call.imports})
             query = _query(call.query, imported.inner(), "call")
         info.depth -= SUBQUERY_NESTING
+        info.mistakes += shadowed_variables(call, scope)
+        if call.optional and not query.columns:
+            info.mistakes.append(Mistake(call.start, "optional subquery"))
         if call.batching is not None:
             info.writes += 1
             info.writes_in_transactions += info.writes - writes_before

@@ -1,4 +1,4 @@
-"""Statement review: finds the names that a statement expects in the graph, and cartesian products.
+"""Statement review: finds mistakes, cartesian products, and the names that the graph should have.
 
 It reads the syntax tree of a statement that has been bound. In doubt it reports nothing: ``x.name``
 counts as a property key only if every variable called ``x`` is a node or a relationship.
@@ -7,19 +7,18 @@ counts as a property key only if every variable called ``x`` is a node or a rela
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import fields, is_dataclass
-from functools import cache
 from itertools import islice
 from typing import Final
 
 from cluster_core.cypher.binder.expressions import conjuncts
+from cluster_core.cypher.binder.mistakes import type_parameters, unsatisfiable_types
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.notifications import (
-    NOTHING_TO_REVIEW,
+    Mistake,
     Name,
     NameKind,
     Review,
-    cartesian_product,
+    notification_of,
 )
 from cluster_core.cypher.parser import clauses
 from cluster_core.cypher.parser.expressions import (
@@ -33,18 +32,21 @@ from cluster_core.cypher.parser.expressions import (
     ListOf,
     MapOf,
     NodePattern,
+    Parameter,
     Property,
     Subscript,
     Variable,
 )
+from cluster_core.cypher.parser.walking import walk_syntax
 from cluster_core.cypher.values import Kind
 
-__all__ = ["review", "walk_syntax"]
+__all__ = ["review", "review_preamble"]
 
 NAMES_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 200
 PRODUCTS_MAX: Final = 8
-"""Further names and cartesian products, and longer names, are not reported."""
+MISTAKES_MAX: Final = 16
+"""Further names, cartesian products and mistakes, and longer names, are not reported."""
 
 _ELEMENT: Final = Kind.NODE | Kind.RELATIONSHIP
 _LABELS_OF: Final[dict[Kind | None, NameKind]] = {Kind.NODE: "label", Kind.RELATIONSHIP: "type"}
@@ -56,9 +58,7 @@ _NAMING_OPTIONS: Final[dict[str, NameKind]] = {
 
 
 def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
-    if not info.graphs:
-        return NOTHING_TO_REVIEW
-    parts = list(walk_syntax(query))
+    parts = list(walk_syntax(query)) if info.graphs else []
     names = _Names(info)
     for part in parts:
         if isinstance(part, _Names.RELEVANT):
@@ -66,27 +66,34 @@ def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
     matches = [it for it in parts if isinstance(it, clauses.Match) and len(it.patterns) > 1]
     first_uses = _first_uses(parts) if matches else {}
     starts = sorted(it.start for it in matches if _is_disconnected(it, first_uses))
-    products = tuple(cartesian_product(text, start) for start in starts[:PRODUCTS_MAX])
-    return Review(products, dict(islice(names.expected(), NAMES_MAX)))
+    mistakes = sorted({*info.mistakes, *unsatisfiable_types(parts)})[:MISTAKES_MAX]
+    mistakes += [Mistake(start, "cartesian product") for start in starts[:PRODUCTS_MAX]]
+    return Review(
+        tuple(notification_of(mistake, text) for mistake in mistakes),
+        dict(islice(names.expected(), NAMES_MAX)),
+        type_parameters=dict(islice(type_parameters(parts).items(), MISTAKES_MAX)),
+    )
 
 
-def walk_syntax(root: object) -> Iterator[object]:
-    """Yield all parts of a syntax tree, including those of subqueries. A shared part comes once."""
-    waiting, seen = [root], set[int]()
-    while waiting:
-        part = waiting.pop()
-        kind: type = type(part)
-        if isinstance(part, list | tuple):
-            waiting += part
-        elif (names := _fields_of(kind)) is not None and id(part) not in seen:
-            seen.add(id(part))
-            yield part
-            waiting += [it for name in names if (it := getattr(part, name)) and type(it) is not str]
-
-
-@cache
-def _fields_of(kind: type) -> tuple[str, ...] | None:
-    return tuple(it.name for it in fields(kind) if it.compare) if is_dataclass(kind) else None
+def review_preamble(
+    found: Review, statement: clauses.Statement, text: str, info: StatementInfo | None
+) -> Review:
+    """Add what follows from ``EXPLAIN`` and the query options. A command has no ``info``."""
+    if statement.runtime_start is not None:
+        warning = notification_of(Mistake(statement.runtime_start, "runtime"), text)
+        found = found._replace(notifications=(warning, *found.notifications))
+    if statement.mode != "explain":
+        return found
+    if info is not None:  # the name of a lifted literal starts with NUL
+        return found._replace(
+            parameters={k: at for k, at in info.parameters.items() if k[:1] != "\0"}
+        )
+    body = statement.body
+    parts = walk_syntax(
+        [*body.arguments.values()] if isinstance(body, clauses.Administration) else body
+    )
+    uses = sorted((it.start, it.name) for it in parts if isinstance(it, Parameter))
+    return found._replace(parameters={name: start for start, name in uses})
 
 
 class _Names:

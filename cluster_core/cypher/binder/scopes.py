@@ -9,6 +9,7 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Query
 from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser.expressions import Expression, Slot, Variable
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.values import Kind
@@ -62,6 +63,8 @@ class StatementInfo:
     """The paths and lists that the patterns before a page bind."""
     unwound_variables: int = 0
     """The variables that the branches of unions after ``NEXT`` declare again."""
+    mistakes: list[Mistake] = field(default_factory=list)
+    """Those that only the scopes and signatures show. ``review.py`` reports them."""
     depth: int = 0
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)

@@ -8,11 +8,11 @@ from cluster_core.cypher.binder.composition import united
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.patterns import bind_graph
 from cluster_core.cypher.binder.projections import bind_row_count
-from cluster_core.cypher.binder.review import walk_syntax
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser.expressions import Binary, Constant, PathPattern, Slot, Variable
+from cluster_core.cypher.parser.walking import walk_syntax
 from cluster_core.cypher.procedures.search import SEARCH_PROCEDURES
 from cluster_core.cypher.store import Of
 

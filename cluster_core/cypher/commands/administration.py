@@ -14,6 +14,7 @@ from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
@@ -32,6 +33,7 @@ class AdministrationProgram:
     reads_files = in_transactions = is_autonomous = may_batch = False
     node_usage = None
     fingerprint = ""
+    review = NOTHING_TO_REVIEW
     columns = ()
 
     def __init__(

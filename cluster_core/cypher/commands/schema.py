@@ -8,6 +8,7 @@ from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.index_creation import checked_name, create_index
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.requirements import Requirements
@@ -26,6 +27,7 @@ class SchemaProgram:
     node_usage = None
     columns = ()
     fingerprint = ""
+    review = NOTHING_TO_REVIEW
 
     def __init__(
         self, command: CreateIndex | DropIndex, mode: str, prepare: Callable[[Query], Program]

@@ -118,6 +118,7 @@ class Item(Placed):
     """True if the item has an alias, is a variable, or ``is_implicit``."""
     is_implicit: bool = False
     """The item is a map projection that is named after its variable."""
+    alias_start: int = field(default=0, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True)
@@ -297,3 +298,5 @@ class Statement:
     """The database in a leading ``USE``, in lower case."""
     inner_use: str | None = None
     """That in any later one."""
+    runtime_start: int | None = None
+    """The offset of an option that asks for the pipelined or the parallel runtime."""

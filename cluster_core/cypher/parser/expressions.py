@@ -156,6 +156,8 @@ class Labels:
 
     operator: Literal["all", "any", "none"]
     terms: list[Labels | str]
+    operator_start: int = field(default=0, compare=False, repr=False, kw_only=True)
+    """The offset of its last operator, if the text has one."""
 
     def names(self, operator: str) -> list[str] | None:
         """Return the labels if this consists only of labels joined by ``operator``."""

@@ -55,7 +55,7 @@ def parse_expression(text: str) -> Expression:
 
 class _Parser(QueryParser):
     def statement(self) -> Statement:
-        mode = preamble(self)
+        mode, runtime_start = preamble(self)
         self._use = use_clause(self)
         body = administration_command(self) or schema_command(self) or self.query()
         if self.accept(";") and self.key != END:
@@ -63,7 +63,7 @@ class _Parser(QueryParser):
             raise error.worded("Expected exactly one statement per query")
         if self.key != END:
             raise self.unexpected("a clause or the end")
-        return Statement(body, mode, self._use, self._inner_use)
+        return Statement(body, mode, self._use, self._inner_use, runtime_start)
 
     def _clauses(self) -> list[Clause]:
         clauses: list[Clause] = []
@@ -153,7 +153,8 @@ class _Parser(QueryParser):
     def _item(self) -> tree.Item:
         expression = self.expression()
         if self.accept("AS"):
-            item = tree.Item(expression, self.variable().name, True)
+            alias = self.variable()
+            item = tree.Item(expression, alias.name, True, alias_start=alias.start)
         elif isinstance(expression, Variable):
             item = tree.Item(expression, expression.name, True)
         else:

@@ -292,14 +292,19 @@ class PatternParser(TokenStream, ABC):
         return Labels("all", [found]) if isinstance(found, str) else found
 
     def _alternatives(self) -> Labels | str:
-        terms = [self._conjunction()]
-        while self.position not in self.bars and self.accept("|"):
+        terms, start = [self._conjunction()], 0
+        while self.position not in self.bars and self.key == "|":
+            start = self.take().start
             self.accept(":")
             terms.append(self._conjunction())
-        return _joined("any", terms)
+        return _joined("any", terms, start)
 
     def _conjunction(self) -> Labels | str:
-        return _joined("all", self.separated(self._label, "&"))
+        terms, start = [self._label()], 0
+        while self.key == "&":
+            start = self.take().start
+            terms.append(self._label())
+        return _joined("all", terms, start)
 
     def _dynamic_labels(self) -> Labels:
         is_any = self.take().text.lower() == "any"
@@ -321,8 +326,8 @@ class PatternParser(TokenStream, ABC):
             return self.name("a label")
         self.descend(_LABEL_NESTING)
         found: Labels | str
-        if self.take().key == "!":
-            found = Labels("none", [self._label()])
+        if (token := self.take()).key == "!":
+            found = Labels("none", [self._label()], operator_start=token.start)
         else:
             found = self._alternatives()
             self.expect(")")
@@ -352,8 +357,10 @@ def _any_node() -> NodePattern:
     return NodePattern(None, None, None, None)
 
 
-def _joined(operator: Literal["all", "any"], terms: list[Labels | str]) -> Labels | str:
-    return terms[0] if len(terms) == 1 else Labels(operator, terms)
+def _joined(
+    operator: Literal["all", "any"], terms: list[Labels | str], start: int = 0
+) -> Labels | str:
+    return terms[0] if len(terms) == 1 else Labels(operator, terms, operator_start=start)
 
 
 def _direction(left: bool, right: bool) -> Direction:

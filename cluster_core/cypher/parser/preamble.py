@@ -26,24 +26,33 @@ _OPTIONS: Final = {
     "parallelRuntimeSupport": ("all", "disabled"),
 }
 """Neo4j's query options. They select among its planners and runtimes, and have no effect here."""
+_FASTER_RUNTIMES: Final = ("pipelined", "parallel")
+"""Neo4j Community lacks them too, and warns."""
 _OPTION_NAMES: Final = {name.upper(): name for name in _OPTIONS}
 _INVALID: Final = "Statement.ArgumentError"
 
 
-def preamble(parser: TokenStream) -> Mode:
-    """Parse ``EXPLAIN`` or ``PROFILE``, and ``CYPHER [version] [option=value …]``, in any order."""
+def preamble(parser: TokenStream) -> tuple[Mode, int | None]:
+    """Parse ``EXPLAIN`` or ``PROFILE``, and ``CYPHER [version] [option=value …]``, in any order.
+
+    Return the mode, and the offset of an option that asks for a faster runtime.
+    """
+    runtime_start = None
     mode: Mode = "run"
     options: dict[str, str] = {}
     while parser.key == "CYPHER" or parser.key in _MODES:
         if parser.accept("CYPHER"):
             parser.accept(NUMBER)
             while parser.token.is_name and parser.keys[parser.position + 1] == "=":
+                start = parser.token.start
                 _option(parser, options)
+                if runtime_start is None and options.get("runtime") in _FASTER_RUNTIMES:
+                    runtime_start = start
         elif mode in ("run", _MODES[parser.key]):
             mode = _MODES[parser.take().key]
         else:
             raise parser.refusal("EXPLAIN and PROFILE cannot be combined").coded(_INVALID)
-    return mode
+    return mode, runtime_start
 
 
 def _option(parser: TokenStream, options: dict[str, str]) -> None:

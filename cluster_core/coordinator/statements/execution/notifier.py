@@ -69,7 +69,10 @@ class Notifier:
         self, statement: Statement, result: CypherResult, *, has_changes: bool = False
     ) -> CypherResult:
         """Return ``result`` with notifications. ``has_changes`` is about its open transaction."""
-        found, names = review_of(statement.program)
+        review = review_of(statement.program)
+        found, names = review.notifications, review.names
+        if review.parameters or review.type_parameters:
+            found += review.of_parameters(statement.text, statement.parameters)
         if not self._known.issuperset(names) and not has_changes and _is_plain_read(result):
             absent = await self._absent([name for name in names if name not in self._known])
             found += tuple(unknown_name(name, statement.text, names[name]) for name in absent)

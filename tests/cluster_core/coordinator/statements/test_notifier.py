@@ -95,7 +95,8 @@ async def test_names_that_exist_or_are_created_are_not_reported(cluster):
         "EXPLAIN MATCH (s:Old) CREATE (:$($label))",
         "MATCH (s:Ship {id: 0}) WHERE s.age IS NULL SET s.age = 1",
     ):
-        assert await told(cluster, statement) == [], statement
+        parameters = {"more": {}, "label": "New"}
+        assert await told(cluster, statement, parameters=parameters) == [], statement
 
 
 async def test_a_name_is_known_from_its_first_write_to_its_deletion(cluster):
