@@ -69,7 +69,7 @@ def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
     exports = session_of(ROOT / "docs/use/export.md")
-    to_result, to_files, to_pipe, to_tables, to_graphml, to_archive = exports
+    to_result, to_files, to_pipe, to_tables, to_graphml, to_archive = exports[:6]
     for command in (to_result, to_tables, to_graphml):
         shell.do(command.text)
     assert (tmp_path / "ages.csv").read_text() == "p.name,p.age\nAlice,30\nBob,27\n"

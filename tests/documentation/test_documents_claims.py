@@ -57,6 +57,7 @@ class Typed:
 _PIP: Final = "installed/test_pip.py"
 _SYSTEMD: Final = "installed/test_systemd.py"
 _CONTAINERS: Final = "installed/test_containers.py"
+_ROUND_TRIP: Final = "app/cli/test_neo4j_round_trip.py"
 _BOLT_IMPORT: Final = "app/cli/test_bolt_import.py"
 _HTTP: Final = "documentation/test_http_api_document.py"
 _USAGE: Final = "documentation/test_usage_documents.py"
@@ -82,6 +83,7 @@ CLAIMS: Final = (
     Claim("docs/use/import-export.md", "documentation/test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
     Claim("docs/use/databases.md", "documentation/test_databases_document.py", language="console"),
+    Claim("docs/use/export.md", _ROUND_TRIP, under="Go back to Neo4j", count=6),
     Claim("docs/use/export.md", "documentation/test_bulk_document.py", count=6),
     Claim("docs/operate/backup.md", "documentation/test_restore_document.py", language="console"),
     Claim("docs/operate/backup.md", "documentation/test_restore_document.py", count=4),

@@ -80,8 +80,22 @@ def export(url: str, options: ExportOptions) -> None:
       kotoba export --nodes - | jq .properties.name
 
     kotoba import reads these files again. The archive is CAR version 1, for IPLD tools; every
-    block's hash is checked on the way. The summary goes to stderr. See docs/use/export.md.
+    block's hash is checked on the way. The summary goes to stderr.
+
+    \b
+    For Neo4j, with the indexes and constraints:
+      kotoba export graph.cypher
+      kotoba export --format neo4j-admin graph
+
+    Exit code 3: done, but Neo4j cannot hold a value, index or constraint as it is; they are
+    listed. See docs/use/export.md.
     """
+    from kotoba_server.cli.exports.targets import neo4j_target
+
+    if (target := neo4j_target(options)) is not None:
+        from kotoba_server.cli.commands.neo4j_export import export_for_neo4j
+
+        raise typer.Exit(export_for_neo4j(url, options, target))
     from kotoba_server.cli.commands.bulk_export import export_files
 
     export_files(url, options)

@@ -216,6 +216,10 @@ def test_a_truncated_response_is_an_error(
         ([], "nothing to export"),
         (["--car=-"], "--car needs a file"),
         (["--nodes=a", "--edges=a"], "two exports into one file"),
+        (["--format=cypher", "--nodes=a"], "kotoba export graph.cypher"),
+        (["a.cypher", "--car=b"], "holds the whole graph, and nothing else"),
+        (["--format=neo4j-admin", "-"], "several files"),
+        (["--format=neo4j", "a"], "graphml, cypher, neo4j-admin, not 'neo4j'"),
     ],
 )
 def test_invalid_export_arguments_are_refused(

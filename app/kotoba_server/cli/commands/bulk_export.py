@@ -27,7 +27,7 @@ from kotoba_server.connection.credentials import credentials
 from kotoba_server.importer.progress import Meter, duration_text, metered
 from kotoba_server.private_files import write_privately
 
-__all__ = ["export_files"]
+__all__ = ["export_files", "print_summary"]
 
 
 def export_files(url: str, options: ExportOptions) -> None:
@@ -35,7 +35,9 @@ def export_files(url: str, options: ExportOptions) -> None:
     targets, car, as_json = _targets(options), options.car, options.as_json
     names = [target.name for target in set(targets.values())] + [car] * (car is not None)
     if not names:
-        raise Misused("nothing to export: give --nodes, --edges or --car FILE, or FILE.graphml")
+        raise Misused(
+            "nothing to export: give --nodes, --edges or --car FILE, FILE.graphml or FILE.cypher"
+        )
     if car == STDOUT:
         raise CommandFailed("--car needs a file: its root is written last, in front", exit_code=2)
     if len({Path(str(name)).resolve() for name in names}) < len(names):
@@ -61,7 +63,7 @@ def export_files(url: str, options: ExportOptions) -> None:
         is_streamed = any(name == STDOUT or is_special(Path(str(name))) for name in names)
         left = "the output is incomplete" if is_streamed else "nothing was written"
         raise CommandFailed(f"interrupted; {left}", exit_code=130) from None
-    _tell(done, time.monotonic() - began, with_car=car is not None, as_json=as_json)
+    print_summary(done, time.monotonic() - began, with_car=car is not None, as_json=as_json)
     for target in opened:
         if target.note and not as_json:
             print(target.note, file=sys.stderr)
@@ -98,7 +100,10 @@ async def _read(
             return await exporter.export(nodes=nodes, edges=edges, car=car)
 
 
-def _tell(done: Exported, seconds: float, *, with_car: bool, as_json: bool) -> None:
+def print_summary(
+    done: Exported, seconds: float, *, with_car: bool, as_json: bool, **more: Sequence[str]
+) -> None:
+    """Print to stderr what was exported. ``more`` are further fields of the JSON form."""
     if as_json:
         document = {
             "timestamp": done.timestamp,
@@ -107,6 +112,7 @@ def _tell(done: Exported, seconds: float, *, with_car: bool, as_json: bool) -> N
             "blocks": done.blocks,
             "versions_collected": done.collected,
             "seconds": round(seconds, 3),
+            **more,
         }
         print(orjson.dumps(document, option=orjson.OPT_INDENT_2).decode(), file=sys.stderr)
         return

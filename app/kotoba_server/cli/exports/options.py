@@ -12,13 +12,18 @@ __all__ = ["ExportOptions"]
 
 @dataclass(frozen=True, kw_only=True)
 class ExportOptions:
-    graph: Annotated[str | None, Argument(help="The whole graph as GraphML.", metavar="[FILE]")] = (
-        None
-    )
+    graph: Annotated[
+        str | None,
+        Argument(
+            help="The whole graph: GraphML, a Cypher script, or a folder for neo4j-admin.",
+            metavar="[FILE]",
+        ),
+    ] = None
     format: Annotated[
         str | None,
         Option(
-            help="csv, tsv, parquet, ndjson or graphml. Default: by suffix, else ndjson.",
+            help="csv, tsv, parquet, ndjson, graphml, cypher or neo4j-admin. Default: by suffix, "
+            "else ndjson.",
             metavar="NAME",
         ),
     ] = None

@@ -10,13 +10,15 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple, cast
 
 from kotoba_server.cli.exports.atomic_files import STDOUT, Renames, is_special, replacing
+from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.command_errors import Misused
 
-__all__ = ["GRAPH_FORMATS", "STDOUT", "TABLE_FORMATS", "Target", "target_of"]
+__all__ = ["GRAPH_FORMATS", "STDOUT", "TABLE_FORMATS", "Target", "neo4j_target", "target_of"]
 
 TABLE_FORMATS: Final = ("csv", "tsv", "parquet", "ndjson")
 GRAPH_FORMATS: Final = (*TABLE_FORMATS, "graphml")
 
+_NEO4J_FORMATS: Final = ("cypher", "neo4j-admin")
 _ALIASES: Final = {"jsonl": "ndjson", "pq": "parquet"}
 _GZIP_LEVEL: Final = 6
 """The default of the gzip program. Python's default, 9, is much slower for little gain."""
@@ -46,9 +48,26 @@ class Target(NamedTuple):
                 yield cast("BinaryIO", packed)
 
 
+def _suffix_of(name: str) -> str:
+    return Path(name.lower().removesuffix(".gz")).suffix.removeprefix(".")
+
+
+def neo4j_target(options: ExportOptions) -> Target | None:
+    """Return the target of an export for Neo4j, or None for another format. Raises Misused."""
+    chosen = (options.format or _suffix_of(options.graph or "")).lower()
+    if chosen not in _NEO4J_FORMATS:
+        return None
+    name = "graph.cypher" if chosen == "cypher" else "--format neo4j-admin FOLDER"
+    if not options.graph or options.nodes or options.edges or options.car:
+        raise Misused(f"{chosen} holds the whole graph, and nothing else: kotoba export {name}")
+    if chosen == "neo4j-admin" and options.graph == STDOUT:
+        raise Misused(f"neo4j-admin reads several files: kotoba export {name}")
+    return Target(options.graph, chosen)
+
+
 def target_of(name: str, format: str | None, allowed: Sequence[str]) -> Target:
     """Choose ``format``, or else the format of the suffix, or else NDJSON. Raises Misused."""
-    suffix = Path(name.lower().removesuffix(".gz")).suffix.removeprefix(".")
+    suffix = _suffix_of(name)
     chosen = suffix if format is None else format.lower()
     chosen = _ALIASES.get(chosen, chosen)
     if format is None and chosen not in GRAPH_FORMATS:
@@ -56,7 +75,8 @@ def target_of(name: str, format: str | None, allowed: Sequence[str]) -> Target:
         return Target(name, "ndjson", None if suffix in ("", "json") else note)
     if chosen not in allowed:
         hint = " (kotoba export writes GraphML)" * (chosen == "graphml")
-        raise Misused(f"--format must be one of {', '.join(allowed)}, not {chosen!r}{hint}")
+        names = (*allowed, *_NEO4J_FORMATS) if allowed == GRAPH_FORMATS else allowed
+        raise Misused(f"--format must be one of {', '.join(names)}, not {chosen!r}{hint}")
     if chosen == "parquet" and name.lower().endswith(".gz"):
         raise Misused("Parquet is compressed already, and cannot be read inside gzip; drop .gz")
     if chosen == "parquet" and name == STDOUT and sys.stdout.isatty():

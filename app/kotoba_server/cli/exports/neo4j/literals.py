@@ -1,0 +1,61 @@
+"""Prepares names and values for APOC's Cypher writer, where Neo4j would misread its plain text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cluster_core.graph.model.temporal.types import SECOND_NS, DateTime, Time, offset_text
+from cluster_core.graph.model.values import Value
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["escaped_name", "has_offset_seconds", "prepared"]
+
+_UNSAFE_IN_NAME: Final = re.compile(r"[\\\x00-\x1f]")
+"""Neo4j decodes Unicode escapes even in a quoted name, and cypher-shell reads by lines."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Expression:
+    """Cypher text, which the writer copies."""
+
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def escaped_name(name: str) -> str:
+    """Return the text that Neo4j reads as ``name`` between backticks. Raises CommandFailed."""
+    if "\0" in name:
+        raise CommandFailed(f"Neo4j cannot hold the null character in {name!r:.200}; rename it")
+    return _UNSAFE_IN_NAME.sub(lambda found: f"\\u{ord(found[0]):04X}", name)
+
+
+def prepared(properties: Mapping[str, Value]) -> dict[str, Any]:
+    return {escaped_name(name): _prepared(value) for name, value in properties.items()}
+
+
+def has_offset_seconds(value: object) -> bool:
+    """Test for an offset such as ``+00:53:28``, which Neo4j stores but does not parse."""
+    return isinstance(value, Time | DateTime) and value.offset_s % 60 != 0
+
+
+def _prepared(value: Value) -> object:
+    if isinstance(value, list):
+        return (
+            list(map(_prepared, value)) if value and type(value[0]) in (Time, DateTime) else value
+        )
+    # Neo4j refuses a text whose offset is not the one that its own rules give for the zone.
+    if type(value) is DateTime and (value.zone or has_offset_seconds(value)):
+        seconds, nanos = divmod(value.epoch_ns, SECOND_NS)
+        fields = f"epochSeconds: {seconds}, nanosecond: {nanos}"
+        zone = value.zone or offset_text(value.offset_s)
+        return _Expression(f"datetime({{{fields}, timezone: '{zone}'}})")
+    if type(value) is Time and has_offset_seconds(value):
+        zone = offset_text(value.offset_s)
+        local = str(value).removesuffix(zone)
+        return _Expression(f"time({{time: localtime('{local}'), timezone: '{zone}'}})")
+    return value
