@@ -10,6 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 from kotoba_server.client_settings import password_in
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.formats.signatures import DUMP_STEPS
 from kotoba_server.importer.options import ImportOptions
 
 __all__ = ["PASSWORD_VARIABLE", "Address", "address_of"]
@@ -48,6 +49,8 @@ def address_of(options: ImportOptions) -> Address:
     """Raises CommandFailed, with a message that quotes no part of the URL."""
     url = _URL.fullmatch(options.from_url or "")
     server = url and _with_port(url["server"])
+    if url is None and (options.from_url or "").lower().endswith(".dump"):
+        raise CommandFailed(f"--from takes a server, not a dump; {DUMP_STEPS}", exit_code=2)
     if url is None or not server:
         raise CommandFailed(
             "--from: must be like neo4j://HOST:7687, with the scheme neo4j or bolt, and +s or "

@@ -72,7 +72,7 @@ def guess_format(path: Path) -> str | None:
         if one.recognizes is not None and one.recognizes(head):
             is_line = (name, by_suffix) == ("json", "ndjson") and signatures.starts_line(head)
             return by_suffix if is_line else name
-    if what := signatures.unsupported(head):
+    if what := signatures.unsupported(head, suffix):
         raise BadSource(f"{path} cannot be imported: it is {what}")
     if by_suffix == "spreadsheet" and head and not head.startswith(b"PK"):
         return "csv"  # Many programs offer delimited text as a download for Excel.

@@ -15,6 +15,7 @@ from cluster_core.files.unpacking import READ_ERRORS, unpacked
 
 __all__ = [
     "DOUBLE_COLONS",
+    "DUMP_STEPS",
     "head_of",
     "is_apoc",
     "is_browser",
@@ -57,12 +58,19 @@ _NESTED_MAX: Final = 50
 _BROWSER_NODE: Final = re.compile(r'\{\s*"identity":\s*\d+,\s*"labels":[^\]]*\],\s*"properties"')
 _APOC_NODE: Final = re.compile(r'\{"type":"node","id":"[^"]+","(labels|properties)":')
 
+DUMP_STEPS: Final = (
+    "load it with neo4j-admin database load, start Neo4j, "
+    "and run kotoba import --from neo4j://localhost:7687"
+)
+_DUMP: Final = f"a database dump; if it is Neo4j's, {DUMP_STEPS}; export other databases as CSV"
+_PACKED_DUMP: Final = re.compile(rb"\x28\xb5\x2f\xfd|(?s:.{257})ustar")
+"""Before version 5, a Neo4j dump was a compressed tar file without a signature of its own."""
 _UNSUPPORTED: Final = (
     (rb"%PDF-\d", "a PDF document"),
     (rb"SQLite format 3\0", "an SQLite database; export its tables as CSV"),
     (rb"(?s).{8}DUCK.\0", "a DuckDB database; export its tables as Parquet"),
     (rb"PGDMP[\0-\x08]", "a PostgreSQL dump; export its tables as CSV"),
-    (rb"D[GZ]V1[\0-\x08\x1f(]", "a Neo4j dump; export the graph with APOC, as JSON or GraphML"),
+    (rb"D[GZ]V1[\0-\x08\x1f(]", f"a Neo4j dump; {DUMP_STEPS}"),
     (rb"Obj\x01", "an Avro file; convert it to Parquet"),
     (rb"ORC[\0-\x08\x11]", "an ORC file; convert it to Parquet"),
     (rb"FEA1\0", "Feather version 1; write it again as version 2"),
@@ -115,7 +123,7 @@ _HINTS: Final = (
         "a Cypher script; run it with kotoba cypher",
     ),
     (".sql", r"(?i)(CREATE|DROP) TABLE |INSERT INTO ", "an SQL script; export its tables as CSV"),
-    (".dump .backup", "", "a database dump; export Neo4j with APOC, and others as CSV"),
+    (".dump .backup", "", _DUMP),
     (".sqlite .sqlite3 .mdb .accdb .dbf", "", "a database; export its tables as CSV"),
     (".avro", "", "an Avro file; convert it to Parquet"),
     (".orc", "", "an ORC file; convert it to Parquet"),
@@ -247,8 +255,10 @@ def unsupported_by_hint(head: bytes, name: str) -> str | None:
     return None
 
 
-def unsupported(head: bytes) -> str | None:
+def unsupported(head: bytes, suffix: str) -> str | None:
     """Say what a file is, if it has a well-known format that the importer does not read."""
+    if suffix == ".dump" and _PACKED_DUMP.match(head):
+        return _DUMP
     for pattern, what in _UNSUPPORTED:
         if re.match(pattern, head):
             return what

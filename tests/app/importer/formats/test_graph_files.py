@@ -9,7 +9,10 @@ import networkx as nx
 import numpy as np
 import pytest
 
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.bolt_source.address import address_of
 from kotoba_server.importer.formats.json import node_link
+from kotoba_server.importer.options import ImportOptions
 from tests.app.importer.formats.reading import graph, properties, refusal
 
 
@@ -151,3 +154,12 @@ def test_delimited_nodes_load_whatever_the_suffix(saved, content):
 )
 def test_a_format_that_is_not_read_is_named(saved, name, content, said):
     assert said in refusal(saved(name, content))
+
+
+@pytest.mark.parametrize("head", [b"DZV1\x28\xb5\x2f\xfd", b"\x28\xb5\x2f\xfd", b"\0\1"])
+def test_the_advice_for_a_dump_names_each_step(tmp_path, head):
+    (tmp_path / "neo4j.dump").write_bytes(head)
+    steps = "neo4j-admin database load, start Neo4j, and run kotoba import --from"
+    assert steps in refusal(tmp_path / "neo4j.dump")
+    with pytest.raises(CommandFailed, match=steps):
+        address_of(ImportOptions(from_url="neo4j.dump"))
