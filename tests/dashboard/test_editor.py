@@ -1,5 +1,7 @@
 """Tests the editor's commands, saved queries and pinned results, and the captions of hubs."""
 
+import json
+
 import pytest
 
 from kotoba_client import Client
@@ -69,6 +71,53 @@ def test_commands_switch_the_database_and_a_pinned_result_remembers_its_own(visi
     run(page, ":clear")
     expect(pinned).to_have_count(0)
     expect(table).to_have_count(0)
+
+
+def test_a_saved_write_runs_in_its_own_database_or_not_at_all(visitor, cluster):
+    def run_saved(page, name):
+        open_saved(page)
+        page.locator(".saved .example").filter(has_text=name).click()
+        button(page, "Run").click()
+
+    def notes():
+        return [len(db.cypher(f"USE {it} MATCH (n:Note) RETURN n")) for it in ("neo4j", "`a-crm`")]
+
+    with Client(*cluster.urls) as db:
+        db.create_database("a-crm")
+        page = visitor.open()
+        run(page, "RETURN 1")
+        save(page, "Home", "CREATE (:Note)")
+        page.keyboard.press("Escape")
+        save(page, "Leaving", "CREATE (:Note);\n:use shop")
+        expect(page.locator(".saved code").last).to_contain_text(":use neo4j CREATE")
+        page.keyboard.press("Escape")
+        run(page, ":use `a-crm`")
+        save(page, "Away", "CREATE (:Note)")
+        page.keyboard.press("Escape")
+        save(page, "Relative", ":use\nCREATE (:Note)")
+        expect(page.locator(".save")).to_contain_text("Name the database")
+        page.keyboard.press("Escape")
+        run_saved(page, "Home")
+        eventually(lambda: sum(notes()) == 1)
+        assert notes() == [1, 0]
+
+        page.goto(f"{cluster.urls[0]}/?database=shop")
+        run(page, "RETURN 1")
+        run_saved(page, "Away")
+        eventually(lambda: notes() == [1, 1])
+        button(page, "Run").wait_for()
+        button(page, "Back to shop").click()
+        db.drop_database("a-crm")
+        run_saved(page, "Away")
+        expect(page.get_by_role("alert")).to_contain_text("a-crm does not exist")
+
+        without_database = json.dumps([{"name": "Old", "script": "CREATE (:Note)"}])
+        page.evaluate("list => localStorage.setItem('kotoba.saved', list)", without_database)
+        page.reload()
+        run(page, "RETURN 1")
+        run_saved(page, "Old")
+        expect(page.get_by_role("alert")).to_contain_text("<database> does not exist")
+        assert len(db.cypher("USE shop MATCH (n:Note) RETURN n")) == 0
 
 
 def test_hubs_in_a_crowd_have_captions(visitor, cluster):

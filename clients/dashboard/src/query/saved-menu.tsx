@@ -4,15 +4,16 @@ import { useSignal } from "@preact/signals";
 import { credentials } from "../client.js";
 import { CloseIcon } from "../icons.js";
 import { Menu } from "../parts.js";
-import { canKeep, forget, save, savedQueries } from "./saved.js";
-import { load, text } from "./state.js";
+import { canKeep, forget, save, savedQueries, scriptOf } from "./saved.js";
+import { editorDatabase, load, text } from "./state.js";
 
 /** An entry is loaded but not run, because it may write. */
 export function SavedMenu() {
+  const entries = savedQueries.value.map((query) => ({ ...query, script: scriptOf(query) }));
   return (
     <Menu title="Saved">
       <SaveForm />
-      {savedQueries.value.map(({ name, script }, i) => (
+      {entries.map(({ name, script }, i) => (
         <div key={i} class="saved">
           <button type="button" class="example" title={script} onClick={() => load(script)}>
             {name} <code>{script}</code>
@@ -40,7 +41,12 @@ function SaveForm() {
   const isTaken = savedQueries.value.some((query) => query.name === name.value.trim());
   const submit = (event: Event): void => {
     event.preventDefault();
-    why.value = save({ name: name.value.trim(), script: text.peek(), isKept: isKept.value });
+    why.value = save({
+      name: name.value.trim(),
+      script: text.peek(),
+      database: editorDatabase.peek(),
+      isKept: isKept.value,
+    });
     if (!why.value) name.value = "";
   };
   return (
