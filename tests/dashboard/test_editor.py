@@ -73,6 +73,27 @@ def test_commands_switch_the_database_and_a_pinned_result_remembers_its_own(visi
     expect(table).to_have_count(0)
 
 
+def test_the_sidebar_follows_use_which_outlasts_a_reload(visitor, cluster):
+    with Client(*cluster.urls) as db:
+        db.create_database("zoo")
+    page = visitor.open()
+    names = page.get_by_role("navigation", name="What is in the graph").locator(".name")
+    run(page, ":use zoo")
+    run(page, "CREATE (:Lion {name: 'Leo'})-[:EATS]->(:Meal {name: 'Lunch'})")
+    expect(names).to_have_text(["Lion", "Meal", "EATS"])
+    page.reload()
+    expect(page.get_by_text("Statements run in zoo.")).to_be_visible()
+    eventually(lambda: drawn(page)["nodes"].keys() == {"Leo", "Lunch"})
+    names.first.click()
+    eventually(lambda: drawn(page)["nodes"].keys() == {"Leo"})
+    look(page, "another database")
+    page.get_by_role("combobox", name="Database").select_option("zoo")
+    page.wait_for_url("**/?database=zoo")
+    page.get_by_role("combobox", name="Database").select_option("neo4j")
+    expect(names).to_have_text(["Person"])
+    expect(page.get_by_text("Statements run in")).to_have_count(0)
+
+
 def test_a_saved_write_runs_in_its_own_database_or_not_at_all(visitor, cluster):
     def run_saved(page, name):
         open_saved(page)

@@ -10,7 +10,9 @@ import { watchDatabases } from "./databases.js";
 import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
 import { findSample } from "./graph/sample.js";
+import { countUsed } from "./graph/used-contents.js";
 import { keepOpeningView } from "./query/opening.js";
+import { editorDatabase } from "./query/state.js";
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 
@@ -22,6 +24,7 @@ watchCluster();
 watchDatabases();
 watchSelection();
 watchLatency();
+editorDatabase.subscribe(() => void countUsed());
 void watchChanges();
 void findRole();
 void loadContents();

@@ -1,7 +1,7 @@
 /** Completion of labels, types, properties, parameters, functions, procedures and keywords. */
 
 import type { Completion, CompletionContext, CompletionResult } from "@codemirror/autocomplete";
-import { edgeLabels, nodeLabels } from "../graph/contents.js";
+import { usedContents } from "../graph/used-contents.js";
 import { number } from "../parts.js";
 import { COMMANDS } from "../query/commands.js";
 import { parameters } from "../query/parameters.js";
@@ -45,17 +45,18 @@ async function optionsFor(
   { kind, owner }: Token,
   earlier: readonly Token[],
 ): Promise<Completion[]> {
+  const { database, nodeLabels, edgeLabels } = usedContents.peek();
   switch (kind) {
     case "label":
     case "type":
-      return ((kind === "label" ? nodeLabels : edgeLabels).peek() ?? []).map(([name, count]) => ({
+      return ((kind === "label" ? nodeLabels : edgeLabels) ?? []).map(([name, count]) => ({
         ...nameOption(name),
         detail: number(count),
       }));
     case "property":
-      return (await propertyKeys(owner && unquoted(owner.text), owner?.kind === "type")).map(
-        nameOption,
-      );
+      return (
+        await propertyKeys(owner && unquoted(owner.text), owner?.kind === "type", database)
+      ).map(nameOption);
     case "parameter":
       return [...parameters.peek().keys()].map((name) => ({ label: `$${quoted(name)}` }));
     case "command":

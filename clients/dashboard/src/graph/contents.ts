@@ -21,9 +21,7 @@ export const indexes = signal<readonly Index[]>([]);
 /** Sorted by descending count. Undefined until the first count completes. */
 export const nodeLabels = computed(() => sorted(nodeCounts.value));
 export const edgeLabels = computed(() => sorted(edgeCounts.value));
-export const edgeTotal = computed(() =>
-  edgeLabels.value?.reduce((sum, [, count]) => sum + count, 0),
-);
+export const edgeTotal = computed(() => totalOf(edgeLabels.value));
 export const isEmpty = computed(() => nodeTotal.value === 0);
 
 /** Changes received during a count. They are applied after it. */
@@ -87,17 +85,21 @@ export function recount(changes: readonly Change[]): void {
   });
 }
 
+export function totalOf(counts?: readonly (readonly [string, number])[]): number | undefined {
+  return counts?.reduce((sum, [, count]) => sum + count, 0);
+}
+
 function add(counts: Map<string, number>, label: string, step: number): void {
   if (step) counts.set(label, (counts.get(label) ?? 0) + step);
 }
 
-function countsOf(rows: readonly { group: unknown; count: number }[]): Counts {
+export function countsOf(rows: readonly { group: unknown; count: number }[]): Counts {
   return new Map(
     rows.filter(({ group }) => group !== null).map(({ group, count }) => [String(group), count]),
   );
 }
 
-function sorted(counts: Counts | undefined): [string, number][] | undefined {
+export function sorted(counts: Counts | undefined): [string, number][] | undefined {
   if (counts === undefined) return undefined;
   return [...counts]
     .filter(([, count]) => count > 0)

@@ -1,34 +1,39 @@
-/** Sidebar with the search box, and the labels and relationship types with their counts. */
+/** Sidebar with the search box, and the labels and types of the editor's database with counts. */
 
 import type { ComponentType } from "preact";
+import { pageDatabase } from "../client.js";
 import { number } from "../parts.js";
 import { nodesStatement, relationshipsStatement } from "../query/examples.js";
 import { ask } from "../query/run.js";
-import { edgeLabels, edgeTotal, nodeLabels, nodeTotal } from "./contents.js";
+import { totalOf } from "./contents.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { removeSample, sample } from "./sample.js";
 import { SearchBox } from "./search-box.js";
+import { usedContents } from "./used-contents.js";
 
 export function Sidebar() {
+  const { database, nodeTotal, nodeLabels, edgeLabels } = usedContents.value;
+  const isElsewhere = database !== pageDatabase;
   return (
     <nav class="contents" aria-label="What is in the graph">
       <SearchBox />
       <div class="lists">
+        {isElsewhere && <h2>In {database}</h2>}
         <Counts
           title="Nodes"
-          total={nodeTotal.value}
-          counts={nodeLabels.value}
+          total={nodeTotal}
+          counts={nodeLabels}
           Icon={NodeSymbol}
           statementOf={nodesStatement}
         />
         <Counts
           title="Relationships"
-          total={edgeTotal.value}
-          counts={edgeLabels.value}
+          total={totalOf(edgeLabels)}
+          counts={edgeLabels}
           Icon={EdgeSymbol}
           statementOf={relationshipsStatement}
         />
-        {sample.value.length > 0 && (
+        {!isElsewhere && sample.value.length > 0 && (
           <button type="button" class="link sample" onClick={() => void removeSample()}>
             Remove the sample
           </button>
@@ -63,7 +68,7 @@ function Counts({
             <button
               type="button"
               title={statementOf(name)}
-              onClick={() => void ask(statementOf(name))}
+              onClick={() => void ask(statementOf(name), usedContents.peek().database)}
             >
               <Icon label={name} />
               <span class="name">{name}</span> <span class="count">{number(count)}</span>

@@ -1,17 +1,18 @@
 /** The opening view: a statement that shows a legible part of the graph. */
 
 import { KotobaError, type Node } from "kotoba-client";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
 import { literal, quoted } from "../cypher/quoting.js";
 import { countAll, edgeLabels, edgeTotal, indexes, isEmpty, nodeTotal } from "../graph/contents.js";
 import { selected } from "../graph/drawing.js";
 import { captionProperty } from "../graph/names.js";
 import { CREATE_EXAMPLE, relationshipsStatement, SAMPLE } from "./examples.js";
 import { run } from "./run.js";
-import { text } from "./state.js";
+import { editorDatabase, text } from "./state.js";
 
 /** A graph with at most this many nodes is shown in full. */
 const WHOLE_MAX = 60;
+const WHOLE = `MATCH (n) RETURN n LIMIT ${WHOLE_MAX}`;
 /** In a larger graph, the central node is looked up only through an index. */
 const SCANNED_MAX = 100_000;
 /** The preferred number of neighbours of the central node. */
@@ -25,6 +26,11 @@ const LOOK_MS = 2_000;
  * first import. Stops once the user edits the statement, or selects something.
  */
 export async function keepOpeningView(): Promise<void> {
+  const used = editorDatabase.peek();
+  if (used !== pageDatabase && !text.peek()) {
+    text.value = used === "system" ? "SHOW DATABASES" : WHOLE;
+    return run({ isRemembered: false });
+  }
   let [own, before] = ["", { nodes: -1, edges: -1 }];
   const isUntouched = (): boolean => text.peek() === own && selected.peek() === undefined;
   while (isUntouched()) {
@@ -44,8 +50,7 @@ export async function keepOpeningView(): Promise<void> {
 export async function openingStatement(): Promise<string> {
   if (isEmpty.peek()) return CREATE_EXAMPLE.statement;
   const [type] = edgeLabels.peek()?.[0] ?? [];
-  if ((nodeTotal.peek() ?? 0) <= WHOLE_MAX || type === undefined)
-    return `MATCH (n) RETURN n LIMIT ${WHOLE_MAX}`;
+  if ((nodeTotal.peek() ?? 0) <= WHOLE_MAX || type === undefined) return WHOLE;
   const centre = await findCentre(type);
   const pattern = centre && patternOf(centre);
   return pattern

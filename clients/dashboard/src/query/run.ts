@@ -7,6 +7,7 @@ import { offsetOf, type Statement, statementsIn } from "../cypher/script.js";
 import { countAll } from "../graph/contents.js";
 import { draw } from "../graph/drawing.js";
 import { graphOf } from "../graph/graphs.js";
+import { countUsed } from "../graph/used-contents.js";
 import { count } from "../parts.js";
 import { goTo } from "../route.js";
 import { forgetCatalog } from "../schema/catalog.js";
@@ -37,16 +38,16 @@ const STOPPED: Message = {
 /** The view that the user last chose for a result that all views can show. */
 let preferred: View = "graph";
 
-/** Puts a statement into the editor and runs it in the page's database. */
-export function ask(statement: string): Promise<void> {
-  propose(statement);
+/** Puts a statement into the editor and runs it. */
+export function ask(statement: string, database = pageDatabase): Promise<void> {
+  propose(statement, database);
   return run();
 }
 
-/** Opens the editor with a statement for the page's database, without running it. */
-export function propose(statement: string): void {
+/** Opens the editor with a statement for a database, without running it. */
+export function propose(statement: string, database = pageDatabase): void {
   goTo("graph");
-  editorDatabase.value = pageDatabase;
+  editorDatabase.value = database;
   load(statement);
 }
 
@@ -65,6 +66,7 @@ export async function run({ isRemembered = true } = {}): Promise<void> {
   if (done.some(({ changes }) => changes)) {
     forgetCatalog();
     void countAll(); // the changefeed reports neither indexes nor a node's previous labels
+    void countUsed();
   }
   if (running.peek() !== controller) return; // superseded by a newer run
   messages.value = notes;

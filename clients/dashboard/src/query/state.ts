@@ -2,6 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { pageDatabase } from "../client.js";
+import { readList, writeList } from "../storage.js";
 import type { Result } from "./result.js";
 
 export type View = "graph" | "table" | "plan" | "json";
@@ -21,13 +22,20 @@ export const result = signal<Result>();
 /** An earlier result to compare with. */
 export const pinned = signal<Result>();
 /** The database that the editor's statements run in, which `:use` changes. */
-export const editorDatabase = signal(pageDatabase);
+export const editorDatabase = signal(usedBeforeReload() ?? pageDatabase);
+editorDatabase.subscribe((name) => void writeList("used", [pageDatabase, name], sessionStorage));
 export const messages = signal<readonly Message[]>([]);
 export const view = signal<View>("graph");
 /** The run in progress. */
 export const running = signal<AbortController>();
 /** The position of the running statement in a script of several, as in `2 of 5`. */
 export const progress = signal("");
+
+/** `:use` lasts in its tab until another database is selected for the page. */
+function usedBeforeReload(): string | undefined {
+  const [page, used] = readList<string>("used", sessionStorage);
+  return page === pageDatabase ? used : undefined;
+}
 
 /** Puts a script into the editor without running it. */
 export function load(script: string): void {

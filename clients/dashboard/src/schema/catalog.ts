@@ -1,7 +1,7 @@
 /** Cached names from the database, for completion. A failed lookup yields no names. */
 
 import { KotobaError } from "kotoba-client";
-import { client } from "../client.js";
+import { clientOf, pageDatabase } from "../client.js";
 import { quoted } from "../cypher/quoting.js";
 
 export interface Routine {
@@ -25,13 +25,17 @@ export function procedures(): Promise<Routine[]> {
 }
 
 /** Returns the property keys in a sample of a label or relationship type, or of the whole graph. */
-export async function propertyKeys(label: string | undefined, isType = false): Promise<string[]> {
+export async function propertyKeys(
+  label: string | undefined,
+  isType = false,
+  database = pageDatabase,
+): Promise<string[]> {
   const statement =
     label === undefined
       ? "CALL db.propertyKeys() YIELD propertyKey AS key RETURN key"
       : `MATCH ${isType ? `()-[e:${quoted(label)}]->()` : `(e:${quoted(label)})`} ` +
         `WITH e LIMIT ${SAMPLE} UNWIND keys(e) AS key RETURN DISTINCT key ORDER BY key`;
-  return (await cached<{ key: string }>(statement, KEYS_FRESH_MS)).map(({ key }) => key);
+  return (await cached<{ key: string }>(statement, KEYS_FRESH_MS, database)).map(({ key }) => key);
 }
 
 /** Drops the cache, after a write that may have added names. */
@@ -39,17 +43,18 @@ export function forgetCatalog(): void {
   cache.clear();
 }
 
-function cached<Row>(statement: string, freshMs: number): Promise<Row[]> {
-  const known = cache.get(statement);
+function cached<Row>(statement: string, freshMs: number, database = pageDatabase): Promise<Row[]> {
+  const key = `${database} ${statement}`;
+  const known = cache.get(key);
   if (known && Date.now() - known.at < freshMs) return known.rows as Promise<Row[]>;
-  const rows = client
+  const rows = clientOf(database)
     .using({ timeoutMs: TIMEOUT_MS })
     .cypher<Row>(statement)
     .catch((error: unknown) => {
       if (!(error instanceof KotobaError)) throw error;
-      cache.delete(statement);
+      cache.delete(key);
       return [];
     });
-  cache.set(statement, { at: Date.now(), rows });
+  cache.set(key, { at: Date.now(), rows });
   return rows;
 }
