@@ -141,6 +141,23 @@ def test_a_saved_write_runs_in_its_own_database_or_not_at_all(visitor, cluster):
         assert len(db.cypher("USE shop MATCH (n:Note) RETURN n")) == 0
 
 
+def test_the_statements_page_hides_those_of_the_dashboard(visitor, cluster):
+    with Client(*cluster.urls, database="own") as db:
+        db.create_database("own")
+        db.cypher("CREATE (:Part {name: 'Bolt'})-[:FITS]->(:Part {name: 'Nut'})")
+        db.cypher("SHOW INDEXES")
+    page = visitor.open(f"{cluster.urls[0]}/?database=own#schema")
+    expect(page.get_by_text("come from a sample")).to_be_visible()
+    expect(page.get_by_role("region", name="Schema details")).to_contain_text("name")
+    page.get_by_role("link", name="Statements").click()
+    listed = page.get_by_role("region", name="Statement statistics").locator("code")
+    expect(listed).to_have_count(3)  # with the opening view, which the editor shows
+    expect(listed.filter(has_text="SHOW")).to_have_text(["SHOW INDEXES"])
+    page.get_by_label("Show the dashboard's own").check()
+    expect(listed.filter(has_text="db.schema.visualization")).to_have_count(1)
+    look(page, "the dashboard's own statements")
+
+
 def test_hubs_in_a_crowd_have_captions(visitor, cluster):
     with Client(*cluster.urls, database="shop") as db:
         db.cypher(

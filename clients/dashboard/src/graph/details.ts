@@ -3,6 +3,7 @@
 import { computed, effect, signal } from "@preact/signals";
 import { type Client, KotobaError, type PartitionOfKey, Timeout } from "kotoba-client";
 import { clientOf } from "../client.js";
+import { OWN } from "../statements/own.js";
 import { drawing, drawnDatabase, isDrawn, selectedEntity } from "./drawing.js";
 import { isEdge, isVirtual } from "./names.js";
 
@@ -77,7 +78,7 @@ async function degreesOf(client: Client, cid: string): Promise<readonly Degree[]
   try {
     return await client.using({ timeoutMs: TIMEOUT_MS }).cypher<Degree>(
       `MATCH (n)-[r]-() WHERE elementId(n) = $cid
-       RETURN type(r) AS label, endNode(r) = n AS isIn, count(*) AS total
+       RETURN type(r) AS label, endNode(r) = n AS isIn, count(*) AS total, ${OWN}
        ORDER BY toLower(label), isIn DESC`,
       { cid },
     );

@@ -3,6 +3,7 @@
 import { type Edge, type Entity, type Graph, type Node, Timeout } from "kotoba-client";
 import { clientOf } from "../client.js";
 import { number } from "../parts.js";
+import { OWN } from "../statements/own.js";
 import { DRAWN_MAX } from "./drawing.js";
 import { isEdge, isVirtual } from "./names.js";
 
@@ -37,7 +38,8 @@ export async function edgesBetween(
       .using({ timeoutMs: TIMEOUT_MS })
       .cypher<{ r: Edge }>(
         `MATCH (a)-[r]-${some === all ? ">" : ""}(b)
-       WHERE elementId(a) IN $some AND elementId(b) IN $all RETURN r LIMIT ${EDGES_MAX + 1}`,
+       WHERE elementId(a) IN $some AND elementId(b) IN $all
+       RETURN r, ${OWN} LIMIT ${EDGES_MAX + 1}`,
         { some: cidsOf(some), all: cidsOf(all) },
       );
     const edges = rows.slice(0, EDGES_MAX).map(({ r }) => r);

@@ -2,6 +2,7 @@
 
 import type { Client, Node } from "kotoba-client";
 import { literal, quoted } from "../cypher/quoting.js";
+import { OWN } from "../statements/own.js";
 import { nodeLabels } from "./contents.js";
 import { valueText } from "./json.js";
 import { captionProperty, mostDistinctive, nameOf, nameProperties, shortCid } from "./names.js";
@@ -67,7 +68,7 @@ async function findWhere(
   test: string,
   values: Record<string, string>,
 ): Promise<Node[]> {
-  const statement = `MATCH (n) WHERE ${test} RETURN n LIMIT ${CANDIDATES_MAX}`;
+  const statement = `MATCH (n) WHERE ${test} RETURN n, ${OWN} LIMIT ${CANDIDATES_MAX}`;
   return (await client.cypher<{ n: Node }>(statement, values)).map(({ n }) => n);
 }
 
@@ -110,7 +111,7 @@ export interface TextHits {
 /** Counts the best hits of all full-text indexes. Returns undefined if there is no such index. */
 export async function findByText(client: Client, text: string): Promise<TextHits | undefined> {
   const indexes = await client.cypher<{ name: string; state: string; entityType: string }>(
-    "SHOW FULLTEXT INDEXES YIELD name, state, entityType",
+    `SHOW FULLTEXT INDEXES YIELD name, state, entityType RETURN *, ${OWN}`,
   );
   if (!indexes.length) return undefined;
   // Lower case, and without punctuation, the words contain no query operators.

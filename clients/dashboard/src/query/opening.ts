@@ -6,6 +6,7 @@ import { literal, quoted } from "../cypher/quoting.js";
 import { countAll, edgeLabels, edgeTotal, indexes, isEmpty, nodeTotal } from "../graph/contents.js";
 import { selected } from "../graph/drawing.js";
 import { captionProperty } from "../graph/names.js";
+import { OWN } from "../statements/own.js";
 import { CREATE_EXAMPLE, relationshipsStatement, SAMPLE } from "./examples.js";
 import { run } from "./run.js";
 import { editorDatabase, text } from "./state.js";
@@ -64,7 +65,7 @@ async function findCentre(type: string): Promise<Node | undefined> {
     const [row] = await client.using({ timeoutMs: TIMEOUT_MS }).cypher<{ n: Node }>(
       `MATCH (n)-[:${quoted(type)}]-() WITH DISTINCT n LIMIT ${CANDIDATES}
        WITH n, COUNT { MATCH (n)--(m) RETURN DISTINCT m } AS degree WHERE degree > 3
-       RETURN n ORDER BY abs(degree - ${NEIGHBOURS}) LIMIT 1`,
+       RETURN n, ${OWN} ORDER BY abs(degree - ${NEIGHBOURS}) LIMIT 1`,
     );
     return row?.n;
   } catch (error) {

@@ -3,6 +3,7 @@
 import { KotobaError } from "kotoba-client";
 import { clientOf, pageDatabase } from "../client.js";
 import { quoted } from "../cypher/quoting.js";
+import { OWN } from "../statements/own.js";
 
 export interface Routine {
   readonly name: string;
@@ -17,11 +18,11 @@ const TIMEOUT_MS = 5_000;
 const cache = new Map<string, { readonly at: number; readonly rows: Promise<unknown[]> }>();
 
 export function functions(): Promise<Routine[]> {
-  return cached("SHOW FUNCTIONS YIELD name, signature, description", Infinity);
+  return cached(`SHOW FUNCTIONS YIELD name, signature, description RETURN *, ${OWN}`, Infinity);
 }
 
 export function procedures(): Promise<Routine[]> {
-  return cached("SHOW PROCEDURES YIELD name, signature, description", Infinity);
+  return cached(`SHOW PROCEDURES YIELD name, signature, description RETURN *, ${OWN}`, Infinity);
 }
 
 /** Returns the property keys in a sample of a label or relationship type, or of the whole graph. */
@@ -32,9 +33,9 @@ export async function propertyKeys(
 ): Promise<string[]> {
   const statement =
     label === undefined
-      ? "CALL db.propertyKeys() YIELD propertyKey AS key RETURN key"
+      ? `CALL db.propertyKeys() YIELD propertyKey AS key RETURN key, ${OWN}`
       : `MATCH ${isType ? `()-[e:${quoted(label)}]->()` : `(e:${quoted(label)})`} ` +
-        `WITH e LIMIT ${SAMPLE} UNWIND keys(e) AS key RETURN DISTINCT key ORDER BY key`;
+        `WITH e LIMIT ${SAMPLE} UNWIND keys(e) AS key RETURN DISTINCT key, ${OWN} ORDER BY key`;
   return (await cached<{ key: string }>(statement, KEYS_FRESH_MS, database)).map(({ key }) => key);
 }
 

@@ -12,6 +12,7 @@ import { number } from "../parts.js";
 import { Picture } from "../picture/picture.js";
 import { nodesStatement, relationshipsStatement } from "../query/examples.js";
 import { ask } from "../query/run.js";
+import { OWN } from "../statements/own.js";
 import { propertyKeys } from "./catalog.js";
 
 /** A row of `SHOW INDEXES` or `SHOW CONSTRAINTS`. */
@@ -74,10 +75,15 @@ export function SchemaPage() {
 }
 
 async function readSchema(): Promise<Schema> {
+  const columns = "name, type, labelsOrTypes, properties";
   const [[graph], indexes, constraints] = await Promise.all([
-    client.cypher<Pick<Schema, "nodes" | "relationships">>("CALL db.schema.visualization()"),
-    client.cypher<Declaration>("SHOW INDEXES"),
-    client.cypher<Declaration>("SHOW CONSTRAINTS"),
+    client.cypher<Pick<Schema, "nodes" | "relationships">>(
+      `CALL db.schema.visualization() YIELD nodes, relationships RETURN *, ${OWN}`,
+    ),
+    client.cypher<Declaration>(
+      `SHOW INDEXES YIELD ${columns}, state, populationPercent RETURN *, ${OWN}`,
+    ),
+    client.cypher<Declaration>(`SHOW CONSTRAINTS YIELD ${columns} RETURN *, ${OWN}`),
   ]);
   return { nodes: [], relationships: [], ...graph, indexes, constraints };
 }

@@ -9,6 +9,7 @@ import { Confirm, count, number } from "../parts.js";
 import { poll } from "../poll.js";
 import { MissingIndexes } from "./advice.js";
 import { timeText } from "./columns.js";
+import { isOwn } from "./own.js";
 import { StatementTable } from "./table.js";
 
 const EVERY_MS = 3_000;
@@ -18,6 +19,7 @@ export function StatementsPage() {
   const error = useSignal("");
   const notReset = useSignal<readonly string[]>([]);
   const isResetting = useSignal(false);
+  const showsOwn = useSignal(false);
   const requests = useRef(0);
   const refresh = async (): Promise<void> => {
     const request = ++requests.current;
@@ -37,7 +39,8 @@ export function StatementsPage() {
     isResetting.value = false;
   };
   useEffect(() => poll(refresh, EVERY_MS), []);
-  const { statements = [], advice = [], unreachable = [] } = known.value ?? {};
+  const { statements: all = [], advice = [], unreachable = [] } = known.value ?? {};
+  const statements = all.filter((summary) => showsOwn.value || !isOwn(summary));
   return (
     <div class="statements">
       <header>
@@ -48,6 +51,14 @@ export function StatementsPage() {
           {known.value && statements.length > 0 && <p class="quiet">{totalsOf(known.value)}</p>}
         </div>
         <div class="buttons">
+          <label>
+            <input
+              type="checkbox"
+              checked={showsOwn.value}
+              onChange={(event) => (showsOwn.value = event.currentTarget.checked)}
+            />
+            Show the dashboard's own ({number(all.filter(isOwn).length)})
+          </label>
           <button type="button" onClick={() => (isResetting.value = true)}>
             Reset…
           </button>
