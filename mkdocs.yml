@@ -60,6 +60,7 @@ nav:
       - reference/http-api.md
       - reference/http-json.md
       - reference/http-cluster.md
+      - reference/http-neo4j.md
       - reference/cli.md
       - configuration.md
       - reference/limits.md

@@ -57,11 +57,13 @@ def neo4j_server(
     *,
     settings: Mapping[str, object] | None = None,
     jvm_options: Sequence[str] = ("-Xms4g", "-Xmx4g"),
+    http_address: str | None = None,
 ) -> Iterator[Neo4jServer]:
     """Run a server without authentication. Data that is already in ``home`` is kept."""
     home = home.absolute()
     home.mkdir(parents=True, exist_ok=True)
     address = f"{HOST}:{free_run(1)}"
+    http = {"server.http.enabled": "true", "server.http.listen_address": http_address}
     configuration = {
         "server.bolt.enabled": "true",
         "server.bolt.listen_address": address,
@@ -70,12 +72,14 @@ def neo4j_server(
         "dbms.security.auth_enabled": "false",
         "dbms.usage_report.enabled": "false",
         **({} if version.startswith("5.") else _WITHOUT_FLEET),
+        **(http if http_address else {}),
         **(settings or {}),
     }
     (home / "neo4j.conf").write_text("".join(f"{k}={v}\n" for k, v in configuration.items()))
     java = _java(17 if version.startswith("5.") else 21)
     options = ("--add-opens=java.base/java.nio=ALL-UNNAMED", *jvm_options)
     command = [java, *options, "-cp", _class_path(version), str(_HERE / "Server.java"), str(home)]
+    command += ["http"] if http_address else []
     log, pipe = home / "stderr.log", subprocess.PIPE
     with (
         log.open("wb") as errors,

@@ -75,10 +75,14 @@ class Compatibility:
 
     async def edition(self, deadline: float) -> str:
         """Return the edition of Neo4j to report. During an outage, as far as this server knows."""
+        is_upgraded = self._member_directory.members.cluster_version >= COMPATIBILITY_LEVELS
+        if is_upgraded and not self._is_enterprise():
+            await self._databases.recent(deadline)
+        return self.known_edition()
+
+    def known_edition(self) -> str:
         if self._member_directory.members.cluster_version < COMPATIBILITY_LEVELS:
             return "community"  # as the members of an earlier release do
-        if not self._is_enterprise():
-            await self._databases.recent(deadline)
         return "enterprise" if self._is_enterprise() else "community"
 
     def _is_enterprise(self) -> bool:

@@ -520,6 +520,9 @@ class FakeDatabase:
 
     # -- Members -----------------------------------------------------------------------------------
 
+    def discovery(self) -> tuple[str, str | None]:
+        return "community", "0.0.0.0:7687"
+
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]
 

@@ -53,6 +53,8 @@ GRANTS = (
     f"GRANT ACCESS ON DATABASE `{OTHER}` TO {MARKER}",
 )
 DUMP = "MATCH (n) OPTIONAL MATCH (n)-[r]->() RETURN n, r ORDER BY elementId(n), elementId(r)"
+STATEMENTS = {"statements": [{"statement": DUMP, "resultDataContents": ["row", "graph"]}]}
+OF_NEO4J = [route for route in ROUTES if route[1].startswith("/db/")]
 
 
 class Known(NamedTuple):
@@ -84,6 +86,11 @@ def samples(known: Known) -> dict[tuple[str, str], dict[str, Any]]:
         },
         ("POST", "/v1/cypher/transactions"): {"json": {}},
         ("POST", "/v1/cypher/transactions/{id}/commit"): {"json": {}},
+        **{
+            route: {"json": {"statement": DUMP} if "/query/" in route[1] else STATEMENTS}
+            for route in OF_NEO4J
+            if route[0] == "POST"
+        },
         ("POST", "/v1/operations"): {"json": update, "headers": {"idempotency-key": "one"}},
         ("POST", "/v1/operations/batch"): {
             "json": {"operations": [update]},
@@ -105,7 +112,7 @@ def path_for(template: str, database: str | None, known: Known) -> str:
         path = f"/v1/databases/{database}{path[3:]}"
     return path.format(
         cid=known.edge if "/edges/" in template else known.node,
-        id=known.transaction,
+        id=known.transaction.rpartition("-")[2] if path.startswith("/db/") else known.transaction,
         label=known.word,
         property=known.word,
         database=database or "neo4j",
@@ -262,6 +269,28 @@ async def test_a_refusal_is_the_same_whether_or_not_the_database_exists():
                 ]
                 assert outcome(other, OTHER) == outcome(absent, ABSENT), statement
                 assert other.status_code == 403, other.text
+
+
+async def test_the_apis_of_neo4j_reach_no_other_database_and_none_of_its_transactions():
+    async with tenancy() as served:
+        known = served.known[OTHER]
+        for route in OF_NEO4J:
+            other, absent, own = [
+                await served.send(route, it, known) for it in (OTHER, ABSENT, OWN)
+            ]
+            errors = [str(it.json().get("errors")) for it in (other, absent)]
+            assert other.status_code == absent.status_code, route
+            assert errors[0].replace(OTHER, "…") == errors[1].replace(ABSENT, "…"), route
+            assert other.status_code == 404 if "{id}" in route[1] else "Forbidden" in errors[0]
+            assert "elementId" not in other.text
+            require_no_leak(own)
+            assert own.status_code == 404 if "{id}" in route[1] else own.is_success
+        for path, body in (
+            ("query/v2", {"statement": f"USE `{OTHER}` {DUMP}"}),
+            ("tx", {"statements": [{"statement": f"USE `{OTHER}` {DUMP}"}]}),
+        ):
+            response = await served.client.post(f"/db/{OWN}/{path}", json=body, headers=TENANT)
+            assert response.json()["errors"][0]["code"].endswith("Forbidden")
 
 
 async def test_routes_without_a_prefix_show_nothing_of_neo4j_or_another_database():

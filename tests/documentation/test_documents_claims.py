@@ -106,6 +106,7 @@ CLAIMS: Final = (
     Claim("docs/operate/users.md", "documentation/test_users_document.py", language="console"),
     Claim("docs/reference/http-api.md", _HTTP, language="console"),
     Claim("docs/reference/http-json.md", _HTTP, language="console"),
+    Claim("docs/reference/http-neo4j.md", _HTTP, language="console"),
     Claim("docs/reference/http-cluster.md", _HTTP, language="console"),
 )
 """A command belongs to the first claim that matches."""

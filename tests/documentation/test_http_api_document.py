@@ -16,7 +16,8 @@ from tests.documents import ROOT, Shell
 from tests.sessions import play, session_of
 
 PAGES: Final = [
-    ROOT / "docs/reference" / name for name in ("http-json.md", "http-api.md", "http-cluster.md")
+    ROOT / "docs/reference" / name
+    for name in ("http-json.md", "http-api.md", "http-neo4j.md", "http-cluster.md")
 ]
 TEXT: Final = "".join(page.read_text() for page in PAGES)
 SHOWN_PORTS: Final = (8080, 8081, 8082)

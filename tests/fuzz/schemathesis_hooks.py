@@ -110,6 +110,8 @@ def filter_failure(
     response: Response,
 ) -> bool:
     """Return True if the reported failure is a real one."""
+    if case.path.startswith("/db/") and failure.code in ("ST101", "ST201", "ST202"):
+        return _is_wrong_for_neo4j(failure, case, response)
     if failure.code == "ST201":  # "invalid request not refused", but 413 is a refusal too
         return response.status_code < 400 and not _is_refused_in_a_batch(case, response)
     if failure.code == "ST302":  # it guesses that a new database's id is its name in the path
@@ -129,6 +131,14 @@ def filter_failure(
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _is_wrong_for_neo4j(failure: Failure, case: schemathesis.Case[Any], response: Response) -> bool:
+    """These APIs report errors within a 2xx response too, and not every string is a statement."""
+    codes = [error["code"] for error in response.json().get("errors", ())]
+    if failure.code == "ST201":  # the transactional API ignores unknown fields
+        return not codes and "/query/" in case.path and response.status_code < 400
+    return any(".DatabaseError." in code for code in codes)
 
 
 def _route(case: schemathesis.Case[Any]) -> str:

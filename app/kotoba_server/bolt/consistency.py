@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from cluster_core.common.types import Consistency, Timestamp
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.messages import Options
-from kotoba_server.bolt.summaries import session_in
+from kotoba_server.gateway.neo4j.bookmarks import session_in
 
 __all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "Isolation", "isolation_of"]
 

@@ -21,7 +21,7 @@ from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError, Terminated
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
-from kotoba_server.bolt.failures import Interrupted, WriteInReadMode, failure_of
+from kotoba_server.bolt.failures import failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import (
     IGNORED,
@@ -38,7 +38,6 @@ from kotoba_server.bolt.routing import database_name, has_graph, route_response,
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     NotificationFilter,
-    bookmark_of,
     greeting,
     summary_of,
 )
@@ -53,6 +52,8 @@ from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, identi
 from kotoba_server.gateway.access.authentication import PasswordUnchecked, basic_authorization
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
+from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Draining, Forbidden, Unauthorized, presentable

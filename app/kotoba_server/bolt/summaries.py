@@ -1,30 +1,25 @@
-"""Bolt SUCCESS metadata: server greeting, result summaries and bookmarks."""
+"""Bolt SUCCESS metadata: the server's greeting and result summaries."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.release import VERSION
 from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
-from cluster_core.common.types import Timestamp
 from cluster_core.cypher.notifications import Notification, gql_status_of
-from cluster_core.errors import InvalidRequest
-from kotoba_server.bolt.failures import BadBookmark
 from kotoba_server.bolt.framing import Version
 from kotoba_server.bolt.messages import NotificationOptions
+from kotoba_server.gateway.neo4j.results import plan_arguments
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, PlanStep
 
 __all__ = [
     "NotificationFilter",
-    "bookmark_of",
     "greeting",
-    "session_in",
     "summary_of",
 ]
 
@@ -32,7 +27,6 @@ RECEIVE_TIMEOUT_S: Final = 15
 """A driver abandons a connection that is silent for this long during a request. That leaves a
 commit in doubt, so the value is well above any pause of a healthy server."""
 
-_BOOKMARK: Final = "kotoba:"
 _WITH_FREE_AGENT: Final = Version(4, 4)
 _WITH_FLAGS: Final = Version(4, 4)
 """Earlier drivers for Python fail on the flags among the counters."""
@@ -49,21 +43,6 @@ def greeting(connection_id: str, version: Version) -> dict[str, Any]:
     agent = f"Neo4j/{COMPATIBLE_VERSION}{ours}"
     hints = {"ssr.enabled": True, "connection.recv_timeout_seconds": RECEIVE_TIMEOUT_S}
     return {"server": agent, "connection_id": connection_id, "hints": hints}
-
-
-def bookmark_of(session: Timestamp) -> str:
-    return _BOOKMARK + format_timestamp(session)
-
-
-def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
-    """Return the latest timestamp among the bookmarks. Raises BadBookmark."""
-    try:
-        return max(
-            (parse_timestamp(text.removeprefix(_BOOKMARK), where="") for text in bookmarks),
-            default=None,
-        )
-    except InvalidRequest:
-        raise BadBookmark("The bookmark is not from this database") from None
 
 
 def summary_of(
@@ -100,20 +79,14 @@ def _outcome(result: CypherResult) -> tuple[str, str]:
 
 
 def _operator(step: PlanStep) -> dict[str, Any]:
-    arguments: dict[str, Any] = {"Details": step.details}
-    if step.estimated_rows is not None:
-        arguments["EstimatedRows"] = float(step.estimated_rows)
-    if step.execution is not None:
-        arguments["Execution"] = step.execution
     operator = {
         "operatorType": step.name,
         "identifiers": list(step.variables),
-        "args": arguments,
+        "args": plan_arguments(step),
         "children": [_operator(child) for child in step.children],
     }
     if step.rows is None:
         return operator
-    arguments.update(Rows=step.rows, DbHits=step.scanned or 0)
     time_ns = round((step.time_ms or 0) * 1e6)
     return {**operator, "rows": step.rows, "dbHits": step.scanned or 0, "time": time_ns}
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack, closing
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
@@ -114,7 +114,7 @@ class DataHandlers:
         self, database: Database, access: Access, bodies: Bodies, *, forward_default: bool
     ) -> None:
         self._database = database
-        self._access = access
+        self.access: Final = access
         self._bodies = bodies
         self.memory: Final = database.memory
         self._limits = database.config.limits
@@ -144,7 +144,7 @@ class DataHandlers:
             operation,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
-            principal=self._access.principal(scope, idempotency_key),
+            principal=self.access.principal(scope, idempotency_key),
             nonce=_nonce_of(parameters, operation),
             forward=forward,
             timeout_ms=timeout_of(parameters.timeout_ms, self._limits),
@@ -174,7 +174,7 @@ class DataHandlers:
             batch.operations,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
-            principal=self._access.principal(scope, idempotency_key),
+            principal=self.access.principal(scope, idempotency_key),
             timeout_ms=timeout_ms,
         )
         await give_way()
@@ -213,7 +213,7 @@ class DataHandlers:
         result = await served_by(scope, self._database).execute_transaction(
             await read_transaction(body, self._limits, self._operation_bytes_max, time_slice),
             idempotency_key=idempotency_key,
-            principal=self._access.principal(scope, idempotency_key),
+            principal=self.access.principal(scope, idempotency_key),
             timeout_ms=timeout_ms,
         )
         return await transaction_response(result, session, time_slice)
@@ -262,7 +262,7 @@ class DataHandlers:
         most = self._limits.cypher_response_bytes_max
         if result.rest is not None:
             encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
-            return StreamedResponse(result, time_slice, encoder, partial(self._access.check, scope))
+            return StreamedResponse(result, time_slice, encoder, partial(self.access.check, scope))
         if as_arrow:
             body = await ArrowEncoder(time_slice, most).encode(result)
             return complete_response(result, ARROW, body)
@@ -292,7 +292,7 @@ class DataHandlers:
         client = client_of(scope)
         client.wants_notifications = True
         database = statement.program.requirements.database_in(database_of(scope))
-        with self._access.authorizing_statement(scope, statement, database):
+        with self.access.authorizing_statement(scope, statement, database):
             running = served_by(scope, self._database).execute_cypher(
                 statement,
                 consistency=request.consistency,
@@ -300,7 +300,7 @@ class DataHandlers:
                 session=times.session,
                 max_staleness_ms=request.max_staleness_ms,
                 idempotency_key=idempotency_key,
-                principal=self._access.principal(scope, idempotency_key),
+                principal=self.access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
                 stream=streams,
                 client=client,
@@ -315,13 +315,13 @@ class DataHandlers:
                 raise
         return result
 
-    def begin(self, scope: Scope, timeout_ms: int | None) -> str:
-        """Begin an explicit transaction, and return its id."""
+    def begin(self, scope: Scope, timeout_ms: int | None, **options: Any) -> str:
+        """Begin an explicit transaction, and return its id. ``options`` are the database's."""
         if self.is_draining:
             raise Draining
-        with self._access.audit.noting_refusals(scope):
+        with self.access.audit.noting_refusals(scope):
             return self.transactions.begin(
-                served_by(scope, self._database), client_of(scope), timeout_ms
+                served_by(scope, self._database), client_of(scope), timeout_ms, **options
             )
 
     async def _in_transaction(
@@ -341,7 +341,7 @@ class DataHandlers:
             kind = statement.required_access
             needs = statement.program.requirements
             database = needs.database_in(database_of(scope))
-            with self._access.authorizing_statement(scope, statement, database):
+            with self.access.authorizing_statement(scope, statement, database):
                 needs.require_transaction_on(database_of_transaction(transaction.id), database)
                 running = transaction.run(statement)
                 # A schema command commits at once, so it must not be cancelled.

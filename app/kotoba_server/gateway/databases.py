@@ -21,10 +21,16 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from cluster_core.catalog.database_table import NAME_PATTERN
-from kotoba_server.gateway.paths import DATABASE_PREFIX
+from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX
 from kotoba_server.gateway.ports import Database, Graph
 
-__all__ = ["document_prefix", "has_prefix_form", "served_by", "without_prefix"]
+__all__ = [
+    "document_prefix",
+    "has_prefix_form",
+    "served_by",
+    "with_neo4j_database",
+    "without_prefix",
+]
 
 _RESOURCES: Final = frozenset(
     (
@@ -67,6 +73,15 @@ def without_prefix(scope: Scope, cluster: Database) -> Scope:
         "database": name,
         "served": cluster.database(name),
     }
+
+
+def with_neo4j_database(scope: Scope, cluster: Database) -> Scope:
+    """Add the database of a path ``/db/{database}/<rest>``, which stays, and ``is_neo4j``."""
+    mount, _, tail = scope["path"].partition(NEO4J_PREFIX)
+    if mount not in ("", scope.get("root_path")) or not (name := tail.partition("/")[0]):
+        return scope
+    name = name.lower() if name.isascii() else name
+    return {**scope, "database": name, "served": cluster.database(name), "is_neo4j": True}
 
 
 def served_by(scope: Scope, cluster: Database) -> Graph:

@@ -24,6 +24,7 @@ from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.common.release import VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.common.reports.tracing import is_traced
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.common.scheduling import scheduler
@@ -38,20 +39,23 @@ from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
-from kotoba_server.gateway.databases import document_prefix, without_prefix
+from kotoba_server.gateway.databases import document_prefix, with_neo4j_database, without_prefix
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.neo4j.errors import error_json, errors_response
 from kotoba_server.gateway.parsing.bodies import Bodies, release_body
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
-from kotoba_server.gateway.paths import DATABASE_PREFIX, NODE_PREFIX
+from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     ClientGone,
     Draining,
+    HttpResponse,
     MethodNotAllowed,
     error_response,
     invalid_framework_request,
+    presentable,
     shutdown_response,
 )
 from kotoba_server.gateway.rendering.responses import NO_STORE, json_response, to_fastapi
@@ -68,6 +72,7 @@ from kotoba_server.gateway.routes import (
     issues,
     keys,
     members,
+    neo4j,
     operations,
     partitions,
     queries,
@@ -93,7 +98,8 @@ TITLE: Final = "Kotoba"
 DESCRIPTION: Final = """\
 A distributed property-graph database. Every server of the cluster accepts every request.
 
-Errors are problem documents (RFC 9457) with a `code`. After 307 or 503 the request was not
+Errors are problem documents (RFC 9457) with a `code`, except in Neo4j's APIs below `/db/`.
+After 307 or 503 the request was not
 executed. Unknown fields and parameters are errors, and types are strict.
 
 Values: null, bool, int (64 bits), float, string, lists of these, `NaN`, `Infinity` and `-Infinity`
@@ -115,7 +121,7 @@ If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browse
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _UNTRACED_PATHS: Final = ("/livez", "/readyz", "/readyz/caught-up", "/metrics", "/metrics/targets")
 """Monitoring systems poll these paths, so they are not traced."""
-_SERVED_WHILE_DRAINING: Final = ("/livez", "/readyz", "/metrics", "/v1/cypher")
+_SERVED_WHILE_DRAINING: Final = ("/livez", "/readyz", "/metrics", "/v1/cypher", NEO4J_PREFIX)
 """Path prefixes. The handlers of Cypher themselves refuse what is not part of a transaction."""
 
 
@@ -211,6 +217,7 @@ def create_api() -> FastAPI:
         search.router,
         cypher.router,
         cypher.transactions_router,
+        neo4j.router,
         indexes.router,
         restore.router,
         standby.router,
@@ -255,7 +262,20 @@ async def _root(request: Request) -> Response:
         "node_id": request.app.state.database.node_id,
         "links": {name: public_prefix(request.scope) + path for name, path in links.items()},
     }
-    return to_fastapi(json_response(document))
+    return to_fastapi(json_response(document | _discovery(request)))
+
+
+def _discovery(request: Request) -> dict[str, str]:
+    """Return the fields by which Neo4j's clients find its APIs."""
+    database = f"{neo4j.root_url(request)}/db/{{databaseName}}"
+    edition, bolt = request.app.state.database.discovery()
+    found = {"query": f"{database}/query/v2", "transaction": f"{database}/tx"}
+    if bolt is not None:
+        if bolt.startswith(("0.0.0.0:", "[::]:")):
+            host = request.url.netloc.removesuffix(f":{request.url.port}")
+            bolt = f"{host}:{bolt.rpartition(':')[2]}"
+        found |= {"bolt_direct": f"bolt://{bolt}", "bolt_routing": f"neo4j://{bolt}"}
+    return {**found, "neo4j_version": COMPATIBLE_VERSION, "neo4j_edition": edition}
 
 
 def _operation_id(route: APIRoute) -> str:
@@ -324,6 +344,8 @@ class Gateway:
             return
         if DATABASE_PREFIX in scope["path"]:
             scope = without_prefix(scope, self.database)
+        elif NEO4J_PREFIX in scope["path"]:
+            scope = with_neo4j_database(scope, self.database)
         if scope["type"] == "websocket":
             await serve_socket(self.api, self.origins, self.access, scope, receive, send)
         elif has_origin(scope):
@@ -346,7 +368,7 @@ class Gateway:
                 self.access.admit(scope)
         except Exception as exception:
             self.access.audit.note_refusal(scope, exception)
-            status, headers, body = error_response(exception, scope)
+            status, headers, body = _error_response(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
             self.metrics.observe("refused", scope["method"], status, 0.0)
@@ -380,7 +402,7 @@ class Gateway:
             try:
                 await self.database.find_database(scope["database"])
             except KotobaError as error:
-                await to_fastapi(response := error_response(error, scope))(scope, receive, send)
+                await to_fastapi(response := _error_response(error, scope))(scope, receive, send)
                 self.metrics.observe("other", scope["method"], response.status, 0.0)
                 return
         await self._serve(scope, receive, send)
@@ -453,18 +475,25 @@ class _NoResponse(Response):
         pass
 
 
+def _error_response(exception: Exception, scope: Scope) -> HttpResponse:
+    if "is_neo4j" not in scope:
+        return error_response(exception, scope)
+    error = presentable(exception, doing=f"answering {scope['path']!r}")
+    return errors_response(error, scope, {"errors": [error_json(error)]}, error.status)
+
+
 async def _send_nothing(request: Request, exception: Exception) -> Response:
     return _NoResponse()
 
 
 async def _handle_error(request: Request, exception: Exception) -> Response:
-    return to_fastapi(error_response(exception, request.scope))
+    return to_fastapi(_error_response(exception, request.scope))
 
 
 async def _handle_invalid(request: Request, exception: Exception) -> Response:
     assert isinstance(exception, RequestValidationError)
     error = invalid_framework_request(exception.errors())
-    return to_fastapi(error_response(error, request.scope))
+    return to_fastapi(_error_response(error, request.scope))
 
 
 async def _handle_http(request: Request, exception: Exception) -> Response:
@@ -478,8 +507,8 @@ async def _handle_http(request: Request, exception: Exception) -> Response:
         allow = _methods_of(scope)
         error = MethodNotAllowed(f"This path supports only {', '.join(allow)}", allow=allow)
     else:
-        return to_fastapi(error_response(exception, scope))
-    return to_fastapi(error_response(error, scope))
+        return to_fastapi(_error_response(exception, scope))
+    return to_fastapi(_error_response(error, scope))
 
 
 def _methods_of(scope: Scope) -> list[str]:

@@ -6,10 +6,11 @@ so one that its client abandons ends at its timeout.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Privilege
@@ -28,6 +29,9 @@ __all__ = ["OpenTransactions"]
 class _Entry:
     transaction: CypherTransaction
     client: ClientInfo
+    expires_at: float
+    """In seconds of wall time, for the client's information."""
+    is_read_only: bool
     is_busy: bool = False
     used: set[tuple[Privilege, str]] = field(default_factory=set)
     """The privileges that its statements needed."""
@@ -42,7 +46,9 @@ class OpenTransactions:
         self._limits = database.config.limits
         self._entries: dict[str, _Entry] = {}
 
-    def begin(self, database: Graph, client: ClientInfo, timeout_ms: int | None) -> str:
+    def begin(
+        self, database: Graph, client: ClientInfo, timeout_ms: int | None, **options: Any
+    ) -> str:
         """Begin a transaction, and return its id. Raises RateLimited or Overloaded."""
         limits = self._limits
         live = {key: entry for key, entry in self._entries.items() if entry.transaction.is_open}
@@ -53,13 +59,17 @@ class OpenTransactions:
             detail = f"This API key or user already has {own} open transactions (key_reads_max)"
             raise RateLimited(detail)
         client.wants_notifications = True
+        timeout_ms = timeout_ms and min(timeout_ms, limits.cypher_timeout_ms_max)
         transaction = database.begin_cypher(
-            timeout_ms=timeout_ms and min(timeout_ms, limits.cypher_timeout_ms_max),
-            eager_constraints=True,
-            client=client,
+            timeout_ms=timeout_ms, eager_constraints=True, client=client, **options
         )
-        self._entries[transaction.id] = _Entry(transaction, client)
+        expires_at = time.time() + (timeout_ms or limits.open_transaction_ms) / 1000
+        entry = _Entry(transaction, client, expires_at, options.get("read_only", False))
+        self._entries[transaction.id] = entry
         return transaction.id
+
+    def entry(self, id: str) -> _Entry:
+        return self._entries[id]
 
     def any_open(self) -> bool:
         return any(entry.transaction.is_open for entry in self._entries.values())

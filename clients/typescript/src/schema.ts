@@ -268,6 +268,144 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/db/{database}/query/v2": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's Query API: run a statement */
+        post: operations["neo4j_query_run"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/tx/commit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's transactional API: run statements as one transaction */
+        post: operations["neo4j_tx_run"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/query/v2/tx": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's Query API: begin a transaction */
+        post: operations["neo4j_query_begin"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/query/v2/tx/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's Query API: continue a transaction */
+        post: operations["neo4j_query_continue"];
+        /** Neo4j's Query API: roll a transaction back */
+        delete: operations["neo4j_query_rollback"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/query/v2/tx/{id}/commit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's Query API: commit a transaction */
+        post: operations["neo4j_query_commit"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/tx": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's transactional API: begin a transaction */
+        post: operations["neo4j_tx_begin"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/tx/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's transactional API: continue a transaction */
+        post: operations["neo4j_tx_continue"];
+        /** Neo4j's transactional API: roll a transaction back */
+        delete: operations["neo4j_tx_rollback"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/db/{database}/tx/{id}/commit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Neo4j's transactional API: commit a transaction */
+        post: operations["neo4j_tx_commit"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/indexes": {
         parameters: {
             query?: never;
@@ -4101,6 +4239,182 @@ export interface components {
             not: components["schemas"]["Where"];
         };
         /**
+         * Neo4jAnswer
+         * @description A response of the Query API.
+         */
+        Neo4jAnswer: {
+            /**
+             * Data
+             * @description The `fields`, and the rows as `values`.
+             * @default {}
+             */
+            data?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Counters
+             * @default {}
+             */
+            counters?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Notifications
+             * @default []
+             */
+            notifications?: {
+                [key: string]: unknown;
+            }[];
+            /**
+             * Queryplan
+             * @default {}
+             */
+            queryPlan?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Profiledqueryplan
+             * @default {}
+             */
+            profiledQueryPlan?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Bookmarks
+             * @default []
+             */
+            bookmarks?: string[];
+            /**
+             * Transaction
+             * @description Its `id`, and when it `expires`.
+             * @default {}
+             */
+            transaction?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Errors
+             * @description A read failed as it ran.
+             * @default []
+             */
+            errors?: components["schemas"]["Neo4jError"][];
+        };
+        /** Neo4jError */
+        Neo4jError: {
+            /**
+             * Code
+             * @example Neo.ClientError.Statement.SyntaxError
+             */
+            code: string;
+            /** Message */
+            message: string;
+        };
+        /** Neo4jErrors */
+        Neo4jErrors: {
+            /** Errors */
+            errors: components["schemas"]["Neo4jError"][];
+        };
+        /**
+         * Neo4jQuery
+         * @description A request of the Query API. In an explicit transaction, the statement may be absent.
+         */
+        Neo4jQuery: {
+            /**
+             * Statement
+             * @example RETURN 1
+             */
+            statement?: string | null;
+            /**
+             * Parameters
+             * @description The values of the `$name` parameters.
+             */
+            parameters?: {
+                [key: string]: unknown;
+            } | null;
+            /** Includecounters */
+            includeCounters?: boolean | null;
+            /**
+             * Accessmode
+             * @description `READ` or `WRITE`.
+             */
+            accessMode?: string | null;
+            /** Bookmarks */
+            bookmarks?: string[] | null;
+            /**
+             * Impersonateduser
+             * @description Not supported.
+             */
+            impersonatedUser?: string | null;
+        };
+        /**
+         * Neo4jResults
+         * @description A response of the transactional API. A statement that fails gets a 2xx status too.
+         */
+        Neo4jResults: {
+            /**
+             * Results
+             * @description The `columns` and `data` of each.
+             */
+            results: {
+                [key: string]: unknown;
+            }[];
+            /** Errors */
+            errors: components["schemas"]["Neo4jError"][];
+            /**
+             * Notifications
+             * @default []
+             */
+            notifications?: {
+                [key: string]: unknown;
+            }[];
+            /**
+             * Commit
+             * @description The URL that commits the transaction.
+             * @default
+             */
+            commit?: string;
+            /**
+             * Transaction
+             * @description When it `expires`.
+             * @default {}
+             */
+            transaction?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Lastbookmarks
+             * @default []
+             */
+            lastBookmarks?: string[];
+        };
+        /** Neo4jStatement */
+        Neo4jStatement: {
+            /**
+             * Statement
+             * @example RETURN 1
+             */
+            statement: string;
+            /**
+             * Parameters
+             * @description The values of the `$name` parameters.
+             */
+            parameters?: {
+                [key: string]: unknown;
+            } | null;
+            /** Includestats */
+            includeStats?: boolean | null;
+            /** Resultdatacontents */
+            resultDataContents?: string[] | null;
+        };
+        /**
+         * Neo4jStatements
+         * @description A request of the transactional API. Unknown fields are ignored.
+         */
+        Neo4jStatements: {
+            /** Statements */
+            statements: components["schemas"]["Neo4jStatement"][];
+        };
+        /**
          * Node
          * @description One version of a graph node.
          */
@@ -4990,6 +5304,37 @@ export interface components {
             links: {
                 [key: string]: string;
             };
+            /**
+             * Query
+             * @description Neo4j's discovery, like the fields that follow.
+             * @default
+             */
+            query?: string;
+            /**
+             * Transaction
+             * @default
+             */
+            transaction?: string;
+            /**
+             * Bolt Direct
+             * @default
+             */
+            bolt_direct?: string;
+            /**
+             * Bolt Routing
+             * @default
+             */
+            bolt_routing?: string;
+            /**
+             * Neo4J Version
+             * @default
+             */
+            neo4j_version?: string;
+            /**
+             * Neo4J Edition
+             * @default
+             */
+            neo4j_edition?: string;
         };
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
         /**
@@ -5966,6 +6311,13 @@ export type MergeNode = components['schemas']['MergeNode'];
 export type Mistake = components['schemas']['Mistake'];
 export type Move = components['schemas']['Move'];
 export type Negation = components['schemas']['Negation'];
+export type Neo4jAnswer = components['schemas']['Neo4jAnswer'];
+export type Neo4jError = components['schemas']['Neo4jError'];
+export type Neo4jErrors = components['schemas']['Neo4jErrors'];
+export type Neo4jQuery = components['schemas']['Neo4jQuery'];
+export type Neo4jResults = components['schemas']['Neo4jResults'];
+export type Neo4jStatement = components['schemas']['Neo4jStatement'];
+export type Neo4jStatements = components['schemas']['Neo4jStatements'];
 export type Node = components['schemas']['Node'];
 export type NodeKey = components['schemas']['NodeKey'];
 export type NodeLoad = components['schemas']['NodeLoad'];
@@ -7596,6 +7948,1235 @@ export interface operations {
                 };
                 content: {
                     "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    neo4j_query_run: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jQuery"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jAnswer"];
+                    "application/vnd.neo4j.query": unknown;
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_tx_run: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description `READ` or `WRITE`. */
+                "access-mode"?: string;
+                /** @description A JSON array. */
+                bookmarks?: string;
+            };
+            path: {
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jStatements"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_query_begin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jQuery"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jAnswer"];
+                    "application/vnd.neo4j.query": unknown;
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_query_continue: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jQuery"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jAnswer"];
+                    "application/vnd.neo4j.query": unknown;
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_query_rollback: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_query_commit: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jQuery"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jAnswer"];
+                    "application/vnd.neo4j.query": unknown;
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_tx_begin: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description `READ` or `WRITE`. */
+                "access-mode"?: string;
+                /** @description A JSON array. */
+                bookmarks?: string;
+            };
+            path: {
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jStatements"] | null;
+            };
+        };
+        responses: {
+            /** @description No transaction has begun. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Successful Response */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_tx_continue: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description `READ` or `WRITE`. */
+                "access-mode"?: string;
+                /** @description A JSON array. */
+                bookmarks?: string;
+            };
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jStatements"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_tx_rollback: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+        };
+    };
+    neo4j_tx_commit: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description `READ` or `WRITE`. */
+                "access-mode"?: string;
+                /** @description A JSON array. */
+                bookmarks?: string;
+            };
+            path: {
+                database: string;
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Neo4jStatements"] | null;
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jResults"];
+                };
+            };
+            /** @description Bad Request */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Not Found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Request Entity Too Large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unsupported Media Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Unprocessable Entity */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Too Many Requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Internal Server Error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Service Unavailable */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
                 };
             };
         };

@@ -112,7 +112,7 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
         return database_of_transaction(self.id)
 
 
-def transaction_id(database: str, number: int) -> str:
+def transaction_id(database: str, number: int | str) -> str:
     return f"{database}-transaction-{number}"
 
 

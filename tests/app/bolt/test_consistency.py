@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX
-from kotoba_server.bolt.summaries import bookmark_of
+from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from tests.app.bolt.wire import ALL, BEGIN, COMMIT, RESET, RUN, run, serving_bolt
 from tests.app.fake_database import TIMESTAMP
 

@@ -71,7 +71,10 @@ async def test_every_route_admits_its_role_and_higher_roles(
         return
     assert without.status_code == 401
     assert without.headers["www-authenticate"].startswith("Bearer")
-    assert without.json()["code"] == "unauthorized"
+    if path.startswith("/db/"):
+        assert without.json()["errors"][0]["code"] == "Neo.ClientError.Security.Unauthorized"
+    else:
+        assert without.json()["code"] == "unauthorized"
     assert (await client.request(method, path, headers=bearer("unknown"))).status_code == 401
     too_small = ROLES_OF_KEYS.index(wanted)
     for place, role in enumerate(ROLES_OF_KEYS):

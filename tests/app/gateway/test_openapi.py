@@ -241,7 +241,11 @@ def test_every_error_response_is_a_problem_document(document: dict[str, Any]) ->
                     and path not in ("/v1/health", "/v1/databases/{database}/health")
                     and not path.startswith("/readyz")
                 ):
-                    assert response["content"] == {"application/problem+json": problem}
+                    content = response["content"]
+                    if path.startswith("/db/"):
+                        assert content["application/json"] == {"schema": reference("Neo4jErrors")}
+                    else:
+                        assert content == {"application/problem+json": problem}
 
 
 def test_error_codes_have_their_documented_statuses() -> None:

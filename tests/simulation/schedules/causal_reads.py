@@ -12,7 +12,7 @@ from contextlib import suppress
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX, isolation_of
 from kotoba_server.bolt.messages import Options
-from kotoba_server.bolt.summaries import bookmark_of
+from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World

@@ -18,6 +18,7 @@ from cluster_core.common.security.principals import ALL_DATABASES, Principal, Pr
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 
 __all__ = [
+    "ACCESS",
     "ADMIN",
     "OPEN",
     "READ",
@@ -115,6 +116,15 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("DELETE", "/v1/cypher/transactions/{id}"): SIGNED_IN,
     ("GET", "/v1/cypher/statements"): ACCESS,  # only an admin reaches those of others
     ("DELETE", "/v1/cypher/statements"): ACCESS,
+    **{
+        (method, f"/db/{{database}}{api}{path}"): SIGNED_IN
+        for api in ("/query/v2/tx", "/tx")
+        for method, path in (
+            *(("POST", ""), ("POST", "/{id}"), ("POST", "/{id}/commit"), ("DELETE", "/{id}")),
+        )
+    },
+    ("POST", "/db/{database}/query/v2"): SIGNED_IN,
+    ("POST", "/db/{database}/tx/commit"): SIGNED_IN,
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,
@@ -176,8 +186,8 @@ class RouteTable:
             for (method, path), need in sorted(ROUTES.items(), key=lambda row: row[1] is not READ)
             if "{" in path
         ]
-        """No two patterns match the same path. Reads come first because they are the most
-        frequent.
+        """Patterns that match the same path have the same need. Reads come first because they are
+        the most frequent.
         """
 
     def need_of(self, scope: Scope) -> Need:

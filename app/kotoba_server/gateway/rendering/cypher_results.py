@@ -6,7 +6,7 @@ NDJSON has a line for the columns, a line for each row, and a last line. That is
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from math import isfinite
@@ -25,7 +25,13 @@ from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.values import value_to_json
 from kotoba_server.gateway.parsing.requests import JSON, NDJSON, while_connected
 from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
-from kotoba_server.gateway.rendering.nested_json import check_size, write_nested
+from kotoba_server.gateway.rendering.nested_json import (
+    check_size,
+    json_list,
+    json_map,
+    separated,
+    write_nested,
+)
 from kotoba_server.gateway.rendering.responses import NO_STORE, entity_json, session_header
 from kotoba_server.gateway.rendering.row_chunks import (
     CHUNKED_ROWS_MIN,
@@ -184,7 +190,7 @@ def write_rows(
 ) -> Iterator[None]:
     """Append ``rows`` to ``out``, yielding after each time slice. Raises TooLarge."""
     if len(rows) < CHUNKED_ROWS_MIN:
-        return write_nested(_separated(rows, out, separator), out, _write, bytes_max)
+        return write_nested(separated(rows, out, separator), out, _write, bytes_max)
     return _chunks(rows, out, separator, bytes_max)
 
 
@@ -198,7 +204,7 @@ def _chunks(
             out += separator
         columns = scalar_columns(chunk)
         if columns is None or not all(map(_is_finite, columns)):
-            yield from write_nested(_separated(chunk, out, separator), out, _write, bytes_max)
+            yield from write_nested(separated(chunk, out, separator), out, _write, bytes_max)
         else:
             out += _scalar_rows(chunk, separator)
 
@@ -249,7 +255,7 @@ def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
         out += orjson.dumps(value)
         return None
     if kind is list:
-        return _list(value, out)
+        return json_list(value, out)
     if kind is dict:
         return _map(value, out)
     if kind is Path:
@@ -267,36 +273,18 @@ def _is_written_at_once(items: list[Datum]) -> bool:
     return is_float_list(items) and isfinite(sum(items))
 
 
-def _list(items: Iterable[Datum], out: bytearray) -> Iterator[Datum]:
-    out += b"["
-    yield from _separated(items, out, b",")
-    out += b"]"
-
-
-def _separated(items: Iterable[Datum], out: bytearray, separator: bytes) -> Iterator[Datum]:
-    before = b""
-    for item in items:
-        out += before
-        before = separator
-        yield item
-
-
 def _map(entries: dict[str, Datum], out: bytearray) -> Iterator[Datum]:
     looks_typed = len(entries) == 1 and "/" in entries
-    out += b'{"/":{"map":{' if looks_typed else b"{"
-    separator = b""
-    for key, item in entries.items():
-        out += b"%b%b:" % (separator, orjson.dumps(key))
-        separator = b","
-        yield item
-    out += b"}}}" if looks_typed else b"}"
+    out += b'{"/":{"map":' if looks_typed else b""
+    yield from json_map(entries, out)
+    out += b"}}" if looks_typed else b""
 
 
 def _path(path: Path, out: bytearray) -> Iterator[Datum]:
     out += b'{"/":{"path":{"nodes":'
-    yield from _list((orjson.Fragment(_entity(node)) for node in path.nodes), out)
+    yield from json_list((orjson.Fragment(_entity(node)) for node in path.nodes), out)
     out += b',"edges":'
-    yield from _list((orjson.Fragment(_entity(edge)) for edge in path.relationships), out)
+    yield from json_list((orjson.Fragment(_entity(edge)) for edge in path.relationships), out)
     out += b"}}}"
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
+
+import orjson
 
 from cluster_core.errors import TooLarge
 
@@ -12,6 +14,9 @@ __all__ = [
     "VALUES_PER_TURN",
     "Write",
     "check_size",
+    "json_list",
+    "json_map",
+    "separated",
     "write_nested",
 ]
 
@@ -43,6 +48,30 @@ def write_nested(
                 break
         else:
             stack.pop()
+
+
+def json_list(items: Iterable[Any], out: bytearray) -> Iterator[Any]:
+    out += b"["
+    yield from separated(items, out, b",")
+    out += b"]"
+
+
+def separated(items: Iterable[Any], out: bytearray, separator: bytes) -> Iterator[Any]:
+    before = b""
+    for item in items:
+        out += before
+        before = separator
+        yield item
+
+
+def json_map(entries: Mapping[str, Any], out: bytearray) -> Iterator[Any]:
+    out += b"{"
+    separator = b""
+    for key, item in entries.items():
+        out += b"%b%b:" % (separator, orjson.dumps(key))
+        separator = b","
+        yield item
+    out += b"}"
 
 
 def check_size(size: int, bytes_max: int) -> None:

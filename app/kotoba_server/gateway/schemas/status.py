@@ -177,3 +177,9 @@ class Root(ResponseModel):
     version: str
     node_id: str
     links: dict[str, str]
+    query: Annotated[str, Field(description="Neo4j's discovery, like the fields that follow.")] = ""
+    transaction: str = ""
+    bolt_direct: str = ""
+    bolt_routing: str = ""
+    neo4j_version: str = ""
+    neo4j_edition: str = ""

@@ -54,7 +54,8 @@ class SnapshotStore(StoreSchema, StoreWrites, StoreBatching, StoreServices):
             if self.snapshot_reader.read_tracker is None:
                 self.digest_of(element)  # raises if it was deleted
             elif id(element) not in copies:
-                copies[id(element)] = element_of(self.cids.record_of(element))
+                copy = copies[id(element)] = element_of(self.cids.record_of(element))
+                copy.deleted = element.deleted
                 time_slice.work += properties_work(element.properties) - 1
                 if type(element) is Node and not is_new(element):
                     self.use(None)

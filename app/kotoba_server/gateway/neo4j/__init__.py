@@ -1,0 +1,1 @@
+"""Neo4j's HTTP APIs, and the status codes and bookmarks that they share with Bolt."""

@@ -1,0 +1,123 @@
+"""Readers of requests to Neo4j's HTTP APIs, whose parameters are plain or typed JSON."""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from pydantic import BaseModel, ValidationError
+from starlette.types import Receive, Scope
+
+from cluster_core.common.scheduling.time_slice import TimeSlice
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.values import are_plain, are_simple, problem_of
+from kotoba_server.gateway.parsing.bodies import Bodies
+from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.requests import JSON, headers_of, media_type_of
+from kotoba_server.gateway.problems import invalid
+from kotoba_server.gateway.schemas.cypher import DEPTH_MAX
+
+__all__ = ["TYPED", "parameters_from", "read_request"]
+
+M = TypeVar("M", bound=BaseModel)
+
+TYPED: Final = b"application/vnd.neo4j.query"
+_MEDIA_TYPES: Final = frozenset((JSON, TYPED, TYPED + b".v1.0", TYPED + b".v1.1"))
+_FIELDS_MAX: Final = 100
+_ITEMS_AT_ONCE: Final = 4_096
+_TEMPORAL_TYPES: Final = "Date", "Time", "LocalTime", "LocalDateTime", "Duration"
+_POINT: Final = re.compile(r"SRID=(\d{1,9}); ?POINT ?(?:Z ?)?\(([^()]{1,200})\)")
+
+
+async def read_request(
+    bodies: Bodies, scope: Scope, receive: Receive, claim: Claim, model: type[M]
+) -> tuple[M | None, bool]:
+    """Return the request, which is None without a body, and whether its parameters are typed."""
+    from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
+
+    headers = headers_of(scope)
+    is_empty = headers.get(b"content-length", b"0") == b"0" and b"transfer-encoding" not in headers
+    may_lack_type = is_empty and b"origin" not in headers  # a page could send it without preflight
+    media_type = JSON if may_lack_type else media_type_of(headers, _MEDIA_TYPES)
+    body = await bodies.read(scope, receive, headers, None, "cypher_body_bytes_max", claim)
+    if not body:
+        return None, False
+    document = await parse_object(body, bodies.time_slice(), claim.add)
+    claim.add(-len(body))
+    if len(document) > _FIELDS_MAX:
+        raise invalid("body", f"has more than {_FIELDS_MAX} fields")
+    try:
+        return model.model_validate(document), media_type != JSON
+    except ValidationError as error:
+        first = error.errors(include_input=False)[0]
+        raise invalid(".".join(map(str, first["loc"]))[:100], first["msg"]) from None
+
+
+async def parameters_from(
+    document: dict[str, Any] | None, time_slice: TimeSlice, *, is_typed: bool
+) -> dict[str, Datum]:
+    """Convert in place. Raises InvalidRequest."""
+
+    async def converted(value: Any, where: str, depth: int) -> Datum:
+        await time_slice.spend(1)
+        if is_typed:
+            value = _untyped(value, where)
+        if type(value) is list or type(value) is dict:
+            await convert_items(value, where, depth + 1)
+        elif why := problem_of(value):
+            raise invalid(where, why)
+        return value
+
+    async def convert_items(items: list[Any] | dict[str, Any], where: str, depth: int) -> None:
+        if items and depth >= DEPTH_MAX:
+            raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
+        if not is_typed and len(items) <= _ITEMS_AT_ONCE:
+            await time_slice.spend(len(items) // 64)
+            if are_simple(items) if isinstance(items, dict) else are_plain(items):
+                return
+        key: Any
+        for key, item in items.items() if isinstance(items, dict) else enumerate(items):
+            items[key] = await converted(item, f"{where}.{key!s:.40}", depth)
+
+    await convert_items(document or {}, "parameters", 0)
+    return document or {}
+
+
+def _point(text: str) -> Point:
+    if (found := _POINT.fullmatch(text)) is None:
+        raise ValueError("it must look like SRID=7203;POINT (1.0 2.0)")
+    return Point(int(found[1]), *map(float, found[2].split()))
+
+
+_FROM_TEXT: Final[dict[str, Callable[[str], Datum]]] = {
+    "String": str,
+    "Integer": int,
+    "Float": float,
+    "Base64": partial(b64decode, validate=True),
+    "Point": _point,
+    **{name: partial(from_text, name.lower()) for name in _TEMPORAL_TYPES},
+    **dict.fromkeys(("OffsetDateTime", "ZonedDateTime"), partial(from_text, "datetime")),
+}
+
+
+def _untyped(typed: Any, where: str) -> Any:
+    """Unwrap one typed value. The items of a list or a map stay typed."""
+    match typed:
+        case (
+            {"$type": "Null", "_value": None as value}
+            | {"$type": "Boolean", "_value": bool(value)}
+            | {"$type": "List", "_value": list(value)}
+            | {"$type": "Map", "_value": dict(value)}
+        ):
+            return value
+        case {"$type": str(name), "_value": str(text)} if name in _FROM_TEXT:
+            try:
+                return _FROM_TEXT[name](text)
+            except ValueError as error:
+                raise invalid(where, f"is not a valid {name}: {error!s:.200}") from None
+    raise invalid(where, 'must be a typed value like {"$type": "Integer", "_value": "1"}')

@@ -1,0 +1,262 @@
+"""Neo4j's Query API, ``/db/{database}/query/v2``, and its transactional API, ``/db/{database}/tx``.
+
+In both, a transaction is known by its number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from email.utils import formatdate
+from typing import Annotated, Any, Final, Literal, TypeVar
+from urllib.parse import quote
+
+import msgspec
+from fastapi import APIRouter, Body, Depends, Header, Path, Request, Response
+from fastapi.responses import JSONResponse
+from orjson import dumps
+from pydantic import BaseModel
+
+from cluster_core.catalog.databases import DatabaseNotFound
+from cluster_core.errors import InvalidRequest, KotobaError
+from kotoba_server.gateway.access.proxies import public_prefix
+from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
+from kotoba_server.gateway.neo4j.exchange import Exchange
+from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request
+from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
+from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.requests import JSON
+from kotoba_server.gateway.problems import ClientGone, Forbidden, invalid, presentable
+from kotoba_server.gateway.rendering.responses import to_fastapi
+from kotoba_server.gateway.routes.route_classes import RawRoute
+from kotoba_server.gateway.schemas.neo4j import (
+    Neo4jAnswer,
+    Neo4jErrors,
+    Neo4jQuery,
+    Neo4jResults,
+    Neo4jStatement,
+    Neo4jStatements,
+)
+from kotoba_server.gateway.schemas.values import Omissible
+
+__all__ = ["root_url", "router"]
+
+M = TypeVar("M", bound=BaseModel)
+_Step = Literal["run", "begin", "continue", "commit", "rollback"]
+_Handler = Callable[[Request, _Step, Exchange, Claim], Awaitable[Response]]
+
+_KEPT_STATUSES: Final = (401, 413, 415, 429, 503)
+"""Proxies and clients act on these, so they are not replaced by Neo4j's 200 or 400."""
+_REFUSALS: Final = (400, 403, 404, 422, 500, *_KEPT_STATUSES)
+_BOOKMARKS: Final = msgspec.json.Decoder(list[str])
+
+router: Final = APIRouter(prefix="/db/{database}", route_class=RawRoute, tags=["neo4j"])
+
+
+async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim) -> Response:
+    media_type = TYPED if TYPED.decode() in request.headers.get("accept", "") else JSON
+    summary: dict[str, Any] = {}
+    number = request.path_params.get("id", "")
+    try:
+        if step == "rollback":
+            exchange.rollback(number)
+            return Response()
+        with ExitStack() as stack:
+            query, has_types = await _read(request, exchange, claim, Neo4jQuery, stack)
+            query = query or Neo4jQuery()
+            if query.impersonated_user:
+                raise Forbidden("Impersonation is not supported. Sign in as that user")
+            if step == "run" and not query.statement:
+                raise invalid("statement", "cannot be null or empty")
+            time_slice = exchange.out.time_slice
+            parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
+            if not number:
+                await exchange.open(query.access_mode, query.bookmarks)
+            if step == "begin":
+                stack.enter_context(exchange.transaction(number := exchange.begin()))
+            if query.statement:
+                form = QueryFormat(media_type == TYPED, bool(query.include_counters))
+                await exchange.write(query.statement, parameters, form)
+            if step == "commit":
+                await exchange.commit()
+        if number and step != "commit":
+            expires = datetime.fromtimestamp(exchange.expires_at(number), UTC)
+            summary["transaction"] = {"id": number, "expires": f"{expires:%Y-%m-%dT%H:%M:%SZ}"}
+        else:
+            summary["bookmarks"] = exchange.bookmarks
+    except ClientGone:
+        raise
+    except Exception as exception:
+        error = presentable(exception, doing="answering the Query API")
+        failure = error_json(error, commits=exchange.commits)
+        if isinstance(error, TransactionNotFound):
+            failure["code"] = "Neo.ClientError.Request.Invalid"
+        summary["errors"] = [failure]
+        if not exchange.has_failed_reading:
+            status = 500 if ".DatabaseError." in failure["code"] else 400
+            status = 403 if error.status == 403 else _kept_status(error) or status
+            return to_fastapi(errors_response(error, request.scope, summary, status, media_type))
+    members = b",".join(filter(None, (exchange.out.body, dumps(summary)[1:-1])))
+    return Response(b"{%b}" % members, 202, media_type=media_type.decode())
+
+
+async def _read(
+    request: Request, exchange: Exchange, claim: Claim, model: type[M], stack: ExitStack
+) -> tuple[M | None, bool]:
+    """Read the body, and then enter the path's transaction, which a bad body rolls back too."""
+    try:
+        return await read_request(exchange.bodies, request.scope, request.receive, claim, model)
+    finally:
+        if number := request.path_params.get("id"):
+            stack.enter_context(exchange.transaction(number))
+
+
+def _kept_status(error: KotobaError) -> int | None:
+    if isinstance(error, DatabaseNotFound | TransactionNotFound):
+        return 404
+    is_of_body = error.status != 413 or error.extra.get("name") == "cypher_body_bytes_max"
+    return error.status if error.status in _KEPT_STATUSES and is_of_body else None
+
+
+async def _statements(request: Request, step: _Step, exchange: Exchange, claim: Claim) -> Response:
+    summary: dict[str, Any] = {"errors": []}
+    number, refusal, is_read = request.path_params.get("id", ""), None, False
+    try:
+        if step == "rollback":
+            exchange.rollback(number)
+            return Response(dumps({"results": [], **summary}), media_type=JSON.decode())
+        with ExitStack() as stack:
+            given, _ = await _read(request, exchange, claim, Neo4jStatements, stack)
+            statements, is_read = given.statements if given else [], True
+            if not number:
+                await exchange.open(request.headers.get("access-mode"), _bookmarks_in(request))
+            commits = step == "commit" or (step == "run" and len(statements) != 1)
+            if not number and (commits or step == "begin"):
+                stack.enter_context(exchange.transaction(number := exchange.begin()))
+            for statement in statements:
+                await _write(statement, exchange)
+            if commits:
+                await exchange.commit()
+        if number and not commits:
+            summary["transaction"] = {
+                "expires": formatdate(exchange.expires_at(number), usegmt=True)
+            }
+        else:
+            summary["lastBookmarks"] = exchange.bookmarks
+    except ClientGone:
+        raise
+    except Exception as exception:
+        refusal = presentable(exception, doing="answering the transactional API")
+        summary["errors"] = [failure := error_json(refusal, commits=exchange.commits)]
+        if isinstance(refusal, InvalidRequest) and not is_read:
+            failure["code"] = "Neo.ClientError.Request.InvalidFormat"
+    if refusal is not None and (status := _kept_status(refusal)):
+        return to_fastapi(
+            errors_response(refusal, request.scope, {"results": [], **summary}, status)
+        )
+    return _results(request, step, number, exchange, summary)
+
+
+def _bookmarks_in(request: Request) -> list[str]:
+    try:
+        return _BOOKMARKS.decode(request.headers.get("bookmarks", "[]"))
+    except msgspec.DecodeError:
+        raise invalid("header.bookmarks", "must be a JSON array of strings") from None
+
+
+async def _write(statement: Neo4jStatement, exchange: Exchange) -> None:
+    contents = frozenset(map(str.lower, statement.result_data_contents or ["row"]))
+    if not contents <= {"row", "graph"}:
+        raise invalid("resultDataContents", "may have only row and graph")
+    parameters = await parameters_from(
+        statement.parameters, exchange.out.time_slice, is_typed=False
+    )
+    form = TransactionalFormat(contents, bool(statement.include_stats), exchange.find_nodes)
+    exchange.out.body += b"," if exchange.out.body else b""
+    await exchange.write(statement.statement, parameters, form)
+
+
+def _results(
+    request: Request, step: _Step, number: str, exchange: Exchange, summary: dict[str, Any]
+) -> Response:
+    if exchange.notifications:
+        summary["notifications"] = msgspec.to_builtins(exchange.notifications)
+    headers = {}
+    if number and step != "run":
+        url = f"{root_url(request)}/db/{quote(request.path_params['database'])}/tx/{quote(number)}"
+        summary["commit"] = f"{url}/commit"
+        headers = {"Location": url} if step == "begin" else {}
+    results = exchange.out.body.removesuffix(b",")
+    body = b"".join((b'{"results":[', results, b"],", dumps(summary)[1:]))
+    return Response(body, 201 if headers else 200, headers, JSON.decode())
+
+
+def root_url(request: Request) -> str:
+    """Return the URL at which the client has reached this server."""
+    return f"{request.url.scheme}://{request.url.netloc}{public_prefix(request.scope)}"
+
+
+# The inputs, for OpenAPI.
+
+
+@dataclass
+class _InDatabase:
+    database: Annotated[str, Path(examples=["neo4j"])]
+
+
+@dataclass
+class _InTransaction(_InDatabase):
+    id: Annotated[str, Path(examples=["42"])]
+
+
+@dataclass
+class _QueryBody:
+    query: Annotated[Neo4jQuery | None, Body()] = None
+
+
+@dataclass
+class _StatementsBody:
+    statements: Annotated[Neo4jStatements | None, Body()] = None
+    access_mode: Annotated[Omissible[str], Header(description="`READ` or `WRITE`.")] = None
+    bookmarks: Annotated[Omissible[str], Header(description="A JSON array.")] = None
+
+
+def _add(handler: _Handler, step: _Step, path: str, summary: str) -> None:
+    async def endpoint(request: Request) -> Response:
+        exchange = Exchange(request)
+        with closing(Claim(exchange.bodies.parameter_memory)) as claim:
+            return await handler(request, step, exchange, claim)
+
+    is_query, is_rollback = handler is _query, step == "rollback"
+    inputs: list[type] = [_InTransaction if "{id}" in path else _InDatabase]
+    inputs += [] if is_rollback else [_QueryBody if is_query else _StatementsBody]
+    status = 200 if is_rollback else 202 if is_query else 201 if step == "begin" else 200
+    responses: dict[int | str, dict[str, Any]] = {it: {"model": Neo4jErrors} for it in _REFUSALS}
+    if is_query and not is_rollback:
+        for it in (status, *_REFUSALS):
+            responses.setdefault(it, {})["content"] = {TYPED.decode(): {}}
+    elif status == 201:
+        responses[200] = {"model": Neo4jResults, "description": "No transaction has begun."}
+    router.add_api_route(
+        path,
+        endpoint,
+        methods=["DELETE" if is_rollback else "POST"],
+        name=f"neo4j_{'query' if is_query else 'tx'}_{step}",
+        summary=f"Neo4j's {'Query' if is_query else 'transactional'} API: {summary}",
+        status_code=status,
+        response_model=Neo4jResults if not is_query else None if is_rollback else Neo4jAnswer,
+        response_class=Response if is_query and is_rollback else JSONResponse,
+        responses=responses,
+        dependencies=list(map(Depends, inputs)),
+    )
+
+
+_add(_query, "run", "/query/v2", "run a statement")
+_add(_statements, "run", "/tx/commit", "run statements as one transaction")
+for _handler, _path in (_query, "/query/v2/tx"), (_statements, "/tx"):
+    _add(_handler, "begin", _path, "begin a transaction")
+    _add(_handler, "continue", _path + "/{id}", "continue a transaction")
+    _add(_handler, "commit", _path + "/{id}/commit", "commit a transaction")
+    _add(_handler, "rollback", _path + "/{id}", "roll a transaction back")

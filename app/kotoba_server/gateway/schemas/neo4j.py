@@ -1,0 +1,88 @@
+"""API schemas of Neo4j's Query API and transactional HTTP API. Field names are Neo4j's."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+
+__all__ = [
+    "Neo4jAnswer",
+    "Neo4jErrors",
+    "Neo4jQuery",
+    "Neo4jResults",
+    "Neo4jStatement",
+    "Neo4jStatements",
+]
+
+ITEMS_MAX: Final = 10_000
+"""The statements or bookmarks of one request."""
+
+_Object = dict[str, Any]
+_Parameters = Annotated[_Object | None, Field(description="The values of the `$name` parameters.")]
+
+
+class _Model(BaseModel):
+    model_config = ConfigDict(strict=True, alias_generator=to_camel, defer_build=True)
+
+
+class Neo4jQuery(_Model):
+    """A request of the Query API. In an explicit transaction, the statement may be absent."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    statement: Annotated[str | None, Field(examples=["RETURN 1"])] = None
+    parameters: _Parameters = None
+    include_counters: bool | None = None
+    access_mode: Annotated[str | None, Field(description="`READ` or `WRITE`.")] = None
+    bookmarks: Annotated[list[str], Field(max_length=ITEMS_MAX, fail_fast=True)] | None = None
+    impersonated_user: Annotated[str | None, Field(description="Not supported.")] = None
+
+
+class Neo4jStatement(_Model):
+    statement: Annotated[str, Field(examples=["RETURN 1"])]
+    parameters: _Parameters = None
+    include_stats: bool | None = None
+    result_data_contents: (
+        Annotated[list[str], Field(max_length=8, description="`row`, `graph`, or both.")] | None
+    ) = None
+
+
+class Neo4jStatements(_Model):
+    """A request of the transactional API. Unknown fields are ignored."""
+
+    statements: Annotated[list[Neo4jStatement], Field(max_length=ITEMS_MAX, fail_fast=True)]
+
+
+class Neo4jError(_Model):
+    code: Annotated[str, Field(examples=["Neo.ClientError.Statement.SyntaxError"])]
+    message: str
+
+
+class Neo4jErrors(_Model):
+    errors: list[Neo4jError]
+
+
+class Neo4jAnswer(_Model):
+    """A response of the Query API."""
+
+    data: Annotated[_Object, Field(description="The `fields`, and the rows as `values`.")] = {}
+    counters: _Object = {}
+    notifications: list[_Object] = []
+    query_plan: _Object = {}
+    profiled_query_plan: _Object = {}
+    bookmarks: list[str] = []
+    transaction: Annotated[_Object, Field(description="Its `id`, and when it `expires`.")] = {}
+    errors: Annotated[list[Neo4jError], Field(description="A read failed as it ran.")] = []
+
+
+class Neo4jResults(_Model):
+    """A response of the transactional API. A statement that fails gets a 2xx status too."""
+
+    results: Annotated[list[_Object], Field(description="The `columns` and `data` of each.")]
+    errors: list[Neo4jError]
+    notifications: list[_Object] = []
+    commit: Annotated[str, Field(description="The URL that commits the transaction.")] = ""
+    transaction: Annotated[_Object, Field(description="When it `expires`.")] = {}
+    last_bookmarks: list[str] = []

@@ -1,0 +1,129 @@
+"""Tests of Neo4j's HTTP APIs. ``tests/oracle/test_http_apis.py`` compares them with Neo4j."""
+
+import httpx
+import pytest
+
+from kotoba_server.gateway.access import digest_of
+from tests.fuzz.runs import KEY, serving
+
+QUERY, TX, TYPED = "/db/neo4j/query/v2", "/db/neo4j/tx", "application/vnd.neo4j.query"
+READER = "a-key-that-only-reads"
+
+
+@pytest.fixture
+async def served():
+    limits = {"cypher_response_bytes_max": 8 << 20, "cypher_body_bytes_max": 1 << 20}
+    async with (
+        serving(keys=True, **limits) as (cluster, address),
+        httpx.AsyncClient(base_url=f"http://{address}", auth=("any", KEY), trust_env=False) as http,
+    ):
+        yield cluster, http
+
+
+async def values(http, text, **fields):
+    return (await http.post(QUERY, json={"statement": text, **fields})).json()["data"]["values"]
+
+
+def listed(*texts, **options):
+    return {"statements": [{"statement": text, **options} for text in texts]}
+
+
+def outcome(response):
+    return response.status_code, response.json()["errors"][0]["code"].rpartition(".")[2]
+
+
+async def test_discovery_leads_to_both_apis_and_to_bolt(served):
+    cluster, http = served
+    root = (await http.get("/")).json()
+    assert root["bolt_direct"] == f"bolt://{cluster.bolt_addresses()[0]}"
+    query = await http.post(
+        root["query"].format(databaseName="NEO4J"), json={"statement": "RETURN 1"}
+    )
+    assert (query.status_code, query.json()["data"]) == (202, {"fields": ["1"], "values": [[1]]})
+    begun = await http.post(root["transaction"].format(databaseName="neo4j"))
+    assert begun.status_code == 201
+    assert begun.json()["commit"] == begun.headers["location"] + "/commit"
+
+
+async def test_typed_values_come_back_unchanged_and_ids_are_integers(served):
+    _, http = served
+    point = {"$type": "Point", "_value": "SRID=4326;POINT (13.4 52.5)"}
+    given = {"$type": "Map", "_value": {"p": point, "n": {"$type": "Float", "_value": "-Infinity"}}}
+    body = {"statement": "CREATE (n) RETURN $p, id(n)", "parameters": {"p": given}}
+    response = await http.post(QUERY, json=body, headers={"content-type": TYPED, "accept": TYPED})
+    ((value, number),) = response.json()["data"]["values"]
+    assert (value, number["$type"]) == (given, "Integer")
+
+
+async def test_the_statements_of_one_request_commit_together_or_not_at_all(served):
+    _, http = served
+    failed = await http.post(f"{TX}/commit", json=listed("CREATE (:A)", "CREATE ({k: 1 / 0})"))
+    assert outcome(failed) == (200, "ArithmeticError")
+    done = await http.post(
+        f"{TX}/commit", json=listed("CREATE (:A)", "MATCH (a:A) RETURN count(a)")
+    )
+    assert done.json()["results"][1]["data"] == [{"row": [1], "meta": [None]}]
+    count = "MATCH (a:A) RETURN count(a)"
+    assert await values(http, count, bookmarks=done.json()["lastBookmarks"]) == [[1]]
+
+
+async def test_a_graph_has_the_ends_of_its_relationships(served):
+    _, http = served
+    await values(http, "CREATE (:A {k: 1})-[:T]->(:B)")
+    body = listed("MATCH ()-[r]->() RETURN r", resultDataContents=["graph"])
+    graph = (await http.post(f"{TX}/commit", json=body)).json()["results"][0]["data"][0]["graph"]
+    by_id = {node["id"]: (node["labels"], node["properties"]) for node in graph["nodes"]}
+    (relationship,) = graph["relationships"]
+    assert by_id[relationship["startNode"]] == (["A"], {"k": 1})
+    assert by_id[relationship["endNode"]] == (["B"], {})
+
+
+async def test_a_transaction_belongs_to_its_client_and_keeps_its_access_mode(served):
+    cluster, http = served
+    await cluster.create_key("reader", "reader", digest_of(READER))
+    begun = await http.post(f"{QUERY}/tx", json={"accessMode": "READ"})
+    path, write = f"{QUERY}/tx/{begun.json()['transaction']['id']}", {"statement": "CREATE ()"}
+    assert (await http.delete(path, auth=("any", READER))).status_code == 404
+    assert outcome(await http.post(path, json=write)) == (400, "AccessMode")
+    assert (await http.post(f"{path}/commit")).status_code == 404
+    assert outcome(await http.post(QUERY, json=write, auth=("any", READER))) == (403, "Forbidden")
+    assert outcome(await http.post(QUERY, json=write, auth=None)) == (401, "Unauthorized")
+
+
+async def test_a_page_of_another_origin_can_send_nothing(served):
+    _, http = served
+    foreign = await http.post(TX, json=listed(), headers={"origin": "https://example.com"})
+    assert outcome(foreign) == (403, "Forbidden")
+    own = str(http.base_url).rstrip("/")
+    assert (await http.post(TX, headers={"origin": own})).status_code == 415
+
+
+@pytest.mark.slow
+async def test_a_large_result_is_whole_or_an_error(served):
+    _, http = served
+    assert len(await values(http, "UNWIND range(1, 120000) AS x RETURN x")) == 120_000
+    text = "UNWIND range(1, 100) AS x RETURN $text"
+    body = {"statement": text, "parameters": {"text": "x" * 100_000}}
+    refused = await http.post(QUERY, json=body)
+    assert (outcome(refused), "data" in refused.json()) == ((400, "Invalid"), False)
+    body["parameters"]["text"] *= 20
+    assert (await http.post(QUERY, json=body)).status_code == 413
+
+
+async def test_bad_parameters_are_named(served):
+    _, http = served
+    nested = [1]
+    for _ in range(40):
+        nested = [nested]
+    for value, media_type in (
+        (1 << 64, "application/json"),
+        (nested, "application/json"),
+        ({"$type": "Date", "_value": "2020-13-01"}, TYPED),
+        ({"$type": "Integer", "_value": str(1 << 64)}, TYPED),
+        ({"$type": "Point", "_value": "SRID=7203;POINT (1.0)"}, TYPED),
+        ({"$type": "Node", "_value": {}}, TYPED),
+    ):
+        body = {"statement": "RETURN $p", "parameters": {"p": value}}
+        refused = await http.post(QUERY, json=body, headers={"content-type": media_type})
+        assert outcome(refused) == (400, "Invalid")
+        assert "parameters.p" in refused.json()["errors"][0]["message"]
