@@ -21,7 +21,7 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from cluster_core.catalog.database_table import NAME_PATTERN
-from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX
+from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, path_of
 from kotoba_server.gateway.ports import Database, Graph
 
 __all__ = [
@@ -77,8 +77,8 @@ def without_prefix(scope: Scope, cluster: Database) -> Scope:
 
 def with_neo4j_database(scope: Scope, cluster: Database) -> Scope:
     """Add the database of a path ``/db/{database}/<rest>``, which stays, and ``is_neo4j``."""
-    mount, _, tail = scope["path"].partition(NEO4J_PREFIX)
-    if mount not in ("", scope.get("root_path")) or not (name := tail.partition("/")[0]):
+    before, _, tail = path_of(scope).partition(NEO4J_PREFIX)
+    if before or not (name := tail.partition("/")[0]):
         return scope
     name = name.lower() if name.isascii() else name
     return {**scope, "database": name, "served": cluster.database(name), "is_neo4j": True}

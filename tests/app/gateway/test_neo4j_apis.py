@@ -1,9 +1,19 @@
 """Tests of Neo4j's HTTP APIs. ``tests/oracle/test_http_apis.py`` compares them with Neo4j."""
 
+import asyncio
+from itertools import groupby
+from unittest.mock import AsyncMock
+
 import httpx
 import pytest
+from starlette.applications import Starlette
+from starlette.routing import Mount
 
+from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
+from cluster_core.errors import Overloaded, Unreachable
 from kotoba_server.gateway.access import digest_of
+from kotoba_server.gateway.main import create_app
+from kotoba_server.gateway.neo4j.exchange import Exchange
 from tests.fuzz.runs import KEY, serving
 
 QUERY, TX, TYPED = "/db/neo4j/query/v2", "/db/neo4j/tx", "application/vnd.neo4j.query"
@@ -127,3 +137,58 @@ async def test_bad_parameters_are_named(served):
         refused = await http.post(QUERY, json=body, headers={"content-type": media_type})
         assert outcome(refused) == (400, "Invalid")
         assert "parameters.p" in refused.json()["errors"][0]["message"]
+
+
+async def test_the_ends_of_relationships_come_from_the_database_of_the_statement(served):
+    cluster, http = served
+    await cluster.create_database("shop")
+    body = listed("USE shop CREATE (:A)-[r:T]->(:B) RETURN r", resultDataContents=["graph"])
+    graph = (await http.post(f"{TX}/commit", json=body)).json()["results"][0]["data"][0]["graph"]
+    assert sorted(node["labels"] for node in graph["nodes"]) == [["A"], ["B"]]
+
+
+async def test_no_response_invites_a_retry_of_what_may_be_committed(served, monkeypatch):
+    _, http = served
+    monkeypatch.setattr(Exchange, "find_nodes", AsyncMock(side_effect=Overloaded("busy")))
+    body = listed("CREATE ()-[r:T]->() RETURN r", resultDataContents=["graph"])
+    assert outcome(await http.post(f"{TX}/commit", json=body)) == (200, "Terminated")
+    assert await values(http, "MATCH ()-[r]->() RETURN count(r)") == [[1]]
+
+    async def commit(api, error):
+        monkeypatch.setattr(OpenTransaction, "commit", AsyncMock(side_effect=error))
+        begun = (await http.post(api, json={})).json()
+        return await http.post(f"{api}/{begun.get('transaction', begun)['id']}/commit", json={})
+
+    assert outcome(await commit(f"{QUERY}/tx", Unreachable(""))) == (500, "TransactionCommitFailed")
+    both = listed("CREATE ()", "RETURN 1")
+    assert outcome(await http.post(f"{TX}/commit", json=both)) == (200, "TransactionCommitFailed")
+    for api in f"{QUERY}/tx", "/v1/cypher/transactions":  # a shutdown cancels the request
+        assert (await commit(api, asyncio.CancelledError)).status_code == 504
+    assert (await http.post(f"{TX}/commit", json=both)).status_code == 504
+
+
+async def test_other_work_runs_between_the_statements_of_a_request(served, monkeypatch):
+    _, http = served
+    write, events = Exchange.write, []
+
+    async def noting(*arguments):
+        asyncio.get_running_loop().call_soon(events.append, "other")
+        events.append("statement")
+        await write(*arguments)
+
+    monkeypatch.setattr(Exchange, "write", noting)
+    await values(http, empty := "UNWIND [] AS x RETURN x")  # planning yields
+    events.clear()
+    await http.post(f"{TX}/commit", json=listed(*[empty] * 40))
+    assert events.count("statement") == 40
+    assert max(len([*run]) for event, run in groupby(events) if event == "statement") <= 10
+
+
+@pytest.mark.parametrize("mount", ["/db", "/api/db"])
+async def test_the_path_of_a_mounting_application_names_no_database(served, mount):
+    cluster, _ = served
+    transport = httpx.ASGITransport(Starlette(routes=[Mount(mount, create_app(cluster))]))
+    base_url, body = f"http://localhost{mount}", {"statement": "RETURN 1"}
+    async with httpx.AsyncClient(transport=transport, base_url=base_url, auth=("a", KEY)) as http:
+        assert (await http.post("/v1/cypher", json=body)).json()["rows"] == [[1]]
+        assert outcome(await http.post("/db/other/query/v2", json=body))[1] == "DatabaseNotFound"

@@ -1,6 +1,6 @@
 """Access control for HTTP, WebSocket and Bolt: authentication, roles, rate limits and audit."""
 
-from kotoba_server.gateway.access.admission import Access, database_of, used_by
+from kotoba_server.gateway.access.admission import Access, database_of, note_write, used_by
 from kotoba_server.gateway.access.authentication import client_of, digest_of, identity_of, new_key
 from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES, SIGNED_IN, Need
 
@@ -17,5 +17,6 @@ __all__ = [
     "digest_of",
     "identity_of",
     "new_key",
+    "note_write",
     "used_by",
 ]

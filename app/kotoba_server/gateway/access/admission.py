@@ -1,7 +1,7 @@
 """Request admission: authenticates, authorizes and rate-limits a request before its body is read.
 
 The result is kept in ``scope["state"]``: the ``identity``, the ``need``, the slot that a read holds
-(``reads``), the privileges that its statements have ``used``, and whether the last one ``writes``.
+(``reads``), the privileges that its statements have ``used``, and whether it ``writes``.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from kotoba_server.gateway.problems import Forbidden, RateLimited
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Statement
 
-__all__ = ["Access", "database_of", "require_still", "used_by"]
+__all__ = ["Access", "database_of", "note_write", "require_still", "used_by"]
 
 _UNAUDITED: Final = nullcontext()
 _AUDITED: Final = frozenset(("index", "constraint", "admin"))
@@ -47,6 +47,11 @@ def used_by(scope: Scope) -> set[tuple[Privilege, str]]:
     """Return the privileges, with their databases, on which a request or transaction relies."""
     used: set[tuple[Privilege, str]] = scope["state"].setdefault("used", set())
     return used
+
+
+def note_write(scope: Scope) -> None:
+    """Record that a request may commit, so that its outcome is unknown if a shutdown cancels it."""
+    scope["state"]["writes"] = True
 
 
 def require_still(identity: Principal, used: Iterable[tuple[Privilege, str]]) -> None:
@@ -124,7 +129,8 @@ class Access:
         except Forbidden as error:
             self.audit.note_refusal(scope, error)
             raise
-        scope["state"]["writes"] = statement.program.access != "read"
+        if statement.program.access != "read":
+            note_write(scope)
         used_by(scope).update((name, database) for name in needs.privileges if name != "admin")
         if needs.command:
             given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)

@@ -16,6 +16,7 @@ from starlette.types import Scope
 from cluster_core.catalog.access.api_keys import Role
 from cluster_core.common.security.principals import ALL_DATABASES, Principal, Privilege
 from cluster_core.errors import Forbidden, PasswordChangeRequired
+from kotoba_server.gateway.paths import path_of
 
 __all__ = [
     "ACCESS",
@@ -195,7 +196,7 @@ class RouteTable:
         return self._search(scope) if need is None else need
 
     def _search(self, scope: Scope) -> Need:
-        method, path = scope.get("method", WEBSOCKET), _path_of(scope)
+        method, path = scope.get("method", WEBSOCKET), path_of(scope)
         if method == "HEAD":
             method, scope = "GET", {**scope, "method": "GET"}
         if (method, path) in self._fixed:
@@ -240,10 +241,3 @@ def _refusal(identity: Principal, role: Role | None, lacking: str) -> Forbidden:
     if ALL_DATABASES in identity.privileges:
         return Forbidden(f"This request requires the role {role}; {has}")
     return Forbidden(f"This request requires {lacking}; {has}, and is limited to databases")
-
-
-def _path_of(scope: Scope) -> str:
-    """Return the path without the prefix of a mounting application."""
-    path: str = scope["path"]
-    prefix: str = scope.get("root_path", "")
-    return path[len(prefix) :] if prefix and path.startswith(prefix + "/") else path

@@ -17,15 +17,15 @@ from cluster_core.common.reports.activity import SYSTEM_DATABASE, transaction_id
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.cypher.values import Datum, Node
-from cluster_core.errors import InvalidRequest, NotFound
-from kotoba_server.gateway.access import client_of, database_of, identity_of, used_by
+from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Terminated, TooLarge
+from kotoba_server.gateway.access import client_of, database_of, identity_of, note_write, used_by
 from kotoba_server.gateway.access.roles import ACCESS, authorize
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of, session_in
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, WriteInReadMode
 from kotoba_server.gateway.neo4j.results import Format, Output
-from kotoba_server.gateway.parsing.bodies import Bodies
+from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Draining, invalid
@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 __all__ = ["Exchange"]
 
 _NODES: Final = "MATCH (n) WHERE elementId(n) IN $ids RETURN n"
+_STATEMENT_WORK: Final = OPERATIONS_PER_SLICE // 8
+"""A statement may finish without yielding, and a request may have thousands."""
 
 
 class Exchange:
@@ -59,6 +61,7 @@ class Exchange:
         self._transaction: CypherTransaction | None = None
         self._is_read_only = False
         self._session: Timestamp | None = None
+        self._statement_database = database_of(self._scope)
 
     @property
     def bookmarks(self) -> list[str]:
@@ -113,16 +116,24 @@ class Exchange:
         assert self._transaction is not None
         self._handlers.access.check(self._scope)
         self.commits = not self._is_read_only
+        if self.commits:
+            note_write(self._scope)
         self._session = max(await self._transaction.commit(), self._session or 0)
 
     async def write(self, text: str, parameters: dict[str, Datum], form: Format) -> None:
         """Run a statement, and append its result to the output."""
         body, begin = self.out.body, len(self.out.body)
         statement = await self._database.prepare_cypher(text, parameters, integer_ids=True)
+        has_committed = False
         try:
-            result = await self._write_rows(await self._run(statement), form)
+            first = await self._run(statement)
+            has_committed = self.commits
+            result = await self._write_rows(first, form)
         except BaseException as error:
             del body[begin:]
+            if has_committed and isinstance(error, KotobaError) and not isinstance(error, TooLarge):
+                detail = f"The statement was committed, but its result is lost: {error.detail}"
+                raise Terminated(detail) from error
             is_read = statement.required_access == "read" and statement.program.columns
             if is_read and isinstance(error, CypherError) and error.phase == RUNTIME:
                 body += form.head(statement.program.columns) + form.tail(None)
@@ -131,9 +142,11 @@ class Exchange:
         body += form.tail(result)
         self.notifications.extend(result.notifications)
         self.commits = False
+        await self.out.time_slice.spend(_STATEMENT_WORK)
 
     async def find_nodes(self, cids: list[str]) -> list[Node]:
-        statement = await self._database.prepare_cypher(_NODES, {"ids": cids}, integer_ids=True)
+        text = f"USE `{self._statement_database}` {_NODES}"
+        statement = await self._database.prepare_cypher(text, {"ids": cids}, integer_ids=True)
         commits, rows = self.commits, list[list[Datum]]()
         async for part in self._parts(await self._run(statement)):
             rows += part.rows
@@ -168,7 +181,7 @@ class Exchange:
 
     async def _run(self, statement: Statement) -> CypherResult:
         scope, kind, needs = self._scope, statement.required_access, statement.program.requirements
-        database = needs.database_in(database_of(scope))
+        database = self._statement_database = needs.database_in(database_of(scope))
         with self._handlers.access.authorizing_statement(scope, statement, database):
             if (writes := kind in ("write", "schema")) and self._is_read_only:
                 raise WriteInReadMode("Writing in read access mode not allowed: ask for WRITE")

@@ -20,7 +20,7 @@ from orjson import dumps
 from pydantic import BaseModel
 
 from cluster_core.catalog.databases import DatabaseNotFound
-from cluster_core.errors import InvalidRequest, KotobaError
+from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from kotoba_server.gateway.access.proxies import public_prefix
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
@@ -96,7 +96,7 @@ async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim
         summary["errors"] = [failure]
         if not exchange.has_failed_reading:
             status = 500 if ".DatabaseError." in failure["code"] else 400
-            status = 403 if error.status == 403 else _kept_status(error) or status
+            status = 403 if error.status == 403 else _kept_status(error, exchange) or status
             return to_fastapi(errors_response(error, request.scope, summary, status, media_type))
     members = b",".join(filter(None, (exchange.out.body, dumps(summary)[1:-1])))
     return Response(b"{%b}" % members, 202, media_type=media_type.decode())
@@ -113,7 +113,9 @@ async def _read(
             stack.enter_context(exchange.transaction(number))
 
 
-def _kept_status(error: KotobaError) -> int | None:
+def _kept_status(error: KotobaError, exchange: Exchange) -> int | None:
+    if exchange.commits and isinstance(error, Unreachable):  # a 503 would invite a second commit
+        return None
     if isinstance(error, DatabaseNotFound | TransactionNotFound):
         return 404
     is_of_body = error.status != 413 or error.extra.get("name") == "cypher_body_bytes_max"
@@ -152,7 +154,7 @@ async def _statements(request: Request, step: _Step, exchange: Exchange, claim: 
         summary["errors"] = [failure := error_json(refusal, commits=exchange.commits)]
         if isinstance(refusal, InvalidRequest) and not is_read:
             failure["code"] = "Neo.ClientError.Request.InvalidFormat"
-    if refusal is not None and (status := _kept_status(refusal)):
+    if refusal is not None and (status := _kept_status(refusal, exchange)):
         return to_fastapi(
             errors_response(refusal, request.scope, {"results": [], **summary}, status)
         )
