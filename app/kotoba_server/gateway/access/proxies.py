@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
@@ -12,6 +13,8 @@ __all__ = ["ReverseProxy", "public_prefix"]
 
 _HOPS_MAX: Final = 16
 """Entries of X-Forwarded-For that are read, from the right."""
+_NEO4J_ROUTE: Final = re.compile(r"/db/[^/]+/(query/v2|query/v2/tx|tx)(/\d+)?(/commit)?")
+"""``/db`` is a valid root path too. Such a path is already without it."""
 
 
 class ReverseProxy:
@@ -30,8 +33,9 @@ class ReverseProxy:
         scope = dict(scope)
         if prefix := self._root_path:
             scope["public_prefix"] = prefix
-            if f"{scope['path']}/".startswith(f"{prefix}/"):
-                scope["path"] = scope["path"][len(prefix) :] or "/"
+            path = scope["path"]
+            if f"{path}/".startswith(f"{prefix}/") and not _NEO4J_ROUTE.fullmatch(path):
+                scope["path"] = path[len(prefix) :] or "/"
         if self._trusted and scope.get("client"):
             scope["client"] = self._client(scope)
         return scope

@@ -7,6 +7,7 @@ import pytest
 from pydantic import ValidationError
 from starlette.responses import Response
 
+from kotoba_server.gateway.access import ROUTES
 from kotoba_server.gateway.access.proxies import ReverseProxy
 from kotoba_server.gateway.main import create_api, create_app
 from kotoba_server.settings import NodeSettings
@@ -70,11 +71,21 @@ async def test_the_audit_log_accepts_forwarded_addresses_only_from_a_trusted_pro
     assert [client.partition(":")[0] for client in clients] == [logged]
 
 
+@pytest.mark.parametrize("root", ["/db", "/db/neo4j"])
+def test_a_root_path_may_begin_like_the_routes_of_neo4j(root):
+    proxy = ReverseProxy(NodeSettings(root_path=root).root_path, ())
+    routes = [path for _, path in ROUTES if path.startswith("/db/")]
+    paths = [route.format(database=it, id=42) for route in routes for it in ("neo4j", "db", "tx")]
+    for path in (*paths, "/v1/query"):
+        for given in path, root + path:
+            assert proxy.rewritten({"path": given})["path"] == path
+
+
 @pytest.mark.slow
 def test_ambiguous_or_malformed_proxy_settings_are_refused():
     assert NodeSettings(root_path="/a/b/").root_path == "/a/b"
     routes = [f"/{path.split('/')[1]}" for path in create_api().openapi()["paths"] if path != "/"]
-    for path in ("graph", "/a b", "//host", "/a/..", "/docs/a", *set(routes)):
+    for path in ("graph", "/a b", "//host", "/a/..", "/docs/a", *set(routes) - {"/db"}):
         with pytest.raises(ValidationError, match="root_path"):
             NodeSettings(root_path=path)
     with pytest.raises(ValidationError, match="trusted_proxies"):
