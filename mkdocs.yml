@@ -27,6 +27,7 @@ nav:
       - use/load-csv.md
       - use/cypher.md
       - use/transactions.md
+      - use/indexes.md
       - use/slow-queries.md
       - use/cypher-functions.md
       - use/procedures.md
@@ -66,6 +67,7 @@ nav:
       - reference/limits.md
       - reference/consistency.md
       - reference/benchmarks.md
+      - reference/neo4j-differences.md
       - reference/glossary.md
   - Internals:
       - internals/architecture.md

@@ -15,6 +15,7 @@ __all__ = ["KNOWN_FAILURES", "documented_subjects", "subject_of"]
 
 _TABLES: Final = {
     "docs/start/neo4j.md": "What differs from Neo4j",
+    "docs/reference/neo4j-differences.md": "Behaviour",
     "docs/internals/testing.md": "Examples of Neo4j's manual",
 }
 _ACCEPTED: Final = "accepted, but must fail"

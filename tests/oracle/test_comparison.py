@@ -178,4 +178,6 @@ def test_an_error_about_a_live_element_is_not_excused():
 def test_every_known_difference_has_a_row_in_the_documentation():
     page = (ROOT / "docs/start/neo4j.md").read_text()
     table = page.partition("## What differs from Neo4j\n")[2].partition("\n## ")[0]
+    page = (ROOT / "docs/reference/neo4j-differences.md").read_text()
+    table += page.partition("## Behaviour\n")[2].partition("\n## ")[0]
     assert {known.subject for known in KNOWN if f"\n| {known.subject} |" not in table} == set()

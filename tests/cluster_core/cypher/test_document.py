@@ -21,6 +21,7 @@ from tests.documents import ROOT, blocks_of
         "use/algorithms.md",
         "use/cypher.md",
         "use/gds.md",
+        "use/indexes.md",
         "use/procedures.md",
         "use/search.md",
     ],
