@@ -43,10 +43,12 @@ async def test_the_script_is_of_the_chosen_database_and_loads_into_another(tmp_p
     async with serving(keys=False) as (_, address), AsyncClient(address) as db:
         await db.create_database("shop")
         await db.cypher("USE shop CREATE (:A {k: 1})-[:R {k: []}]->({k: date('2020-01-02')})")
+        await db.cypher("USE shop CREATE (:Größe {é: $text})", {"text": "\\ō🙂"})
         await db.cypher("USE shop CREATE INDEX by_key FOR (n:A) ON n.k")
         assert await kotoba(address, "--database=shop", "export", str(path)) == 0
         assert await kotoba(address, "cypher", f"@{path}") == 0
         for question in (
+            "MATCH (n:Größe) RETURN n {.*}",
             "MATCH (a)-[r]->(b) RETURN labels(a), a {.*}, r {.*}, labels(b), b {.*}, count { () }",
             "SHOW INDEXES YIELD createStatement",
         ):

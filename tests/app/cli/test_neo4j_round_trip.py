@@ -128,7 +128,12 @@ def documented(program):
 def assert_returns(original, tools, home, arguments, folder):
     """Start Neo4j, run cypher-shell, and compare. Return the node that only Kotoba had."""
     with real_neo4j(home) as server, GraphDatabase.driver(server.url) as driver:
-        execute([*tools["cypher-shell"], *arguments], folder, NEO4J_URI=server.url, HOME=str(home))
+        command, places = [*tools["cypher-shell"], *arguments], {"HOME": str(home)}
+        # From Java 18, the locale no longer chooses the encoding.
+        legacy = [command[0], "-Dfile.encoding=ISO-8859-1", *command[1:]]
+        with pytest.raises(AssertionError, match="needs a UTF-8 locale"):
+            execute(legacy, folder, NEO4J_URI=server.url, **places)
+        execute(command, folder, NEO4J_URI=server.url, **places)
         removal = "MATCH (n:Changed) WITH n, properties(n) AS was DELETE n RETURN was"
         changed = [row["was"] for row in driver.execute_query(removal).records]
         (found, schema), (expected, expected_schema) = content(driver), original

@@ -21,7 +21,12 @@ from cluster_core.graph.model.temporal.types import DateTime, Temporal
 from cluster_core.graph.model.values import Value
 from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.neo4j.conversion import Conversion
-from kotoba_server.cli.exports.neo4j.literals import escaped_name, has_offset_seconds, prepared
+from kotoba_server.cli.exports.neo4j.literals import (
+    ENCODING_CHECK,
+    escaped_name,
+    has_offset_seconds,
+    prepared,
+)
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.progress import Meter
@@ -67,6 +72,7 @@ class AdminFiles:
         self._open = open_file
         self._spool = spool
         self._script = open_file("finish.cypher")
+        self._script.write(ENCODING_CHECK.encode())
         self._nodes = _Tables(
             "nodes", (":ID", ":LABEL"), _Deferred(self._script, "(e)", self.conversion)
         )

@@ -11,8 +11,13 @@ from cluster_core.graph.model.temporal.types import SECOND_NS, DateTime, Time, o
 from cluster_core.graph.model.values import Value
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["escaped_name", "has_offset_seconds", "prepared"]
+__all__ = ["ENCODING_CHECK", "escaped_name", "has_offset_seconds", "prepared"]
 
+ENCODING_CHECK: Final = (
+    "RETURN date(CASE WHEN 'é' <> '\\u00E9' "
+    "THEN 'This file needs a UTF-8 locale, such as LC_ALL=C.UTF-8' END) IS NULL AS isUtf8;\n"
+)
+"""A script's first statement. In another locale, cypher-shell would silently damage the text."""
 _UNSAFE_IN_NAME: Final = re.compile(r"[\\\x00-\x1f]")
 """Neo4j decodes Unicode escapes even in a quoted name, and cypher-shell reads by lines."""
 

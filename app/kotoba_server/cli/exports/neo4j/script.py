@@ -12,7 +12,7 @@ from cluster_core.cypher.procedures.apoc.export_cypher import CypherFormat
 from cluster_core.cypher.values import Node, Relationship
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.cli.exports.neo4j.conversion import Conversion
-from kotoba_server.cli.exports.neo4j.literals import escaped_name, prepared
+from kotoba_server.cli.exports.neo4j.literals import ENCODING_CHECK, escaped_name, prepared
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.progress import Meter
 
@@ -31,6 +31,7 @@ class Script:
         self.conversion: Final = Conversion()
         self._stream = stream
         self._format = CypherFormat(_NO_IDS, {"batchSize": _TRANSACTION_ELEMENTS})
+        self._write(ENCODING_CHECK)
 
     def add_nodes(self, entities: Sequence[dict[str, Any]]) -> None:
         for entity in entities:
