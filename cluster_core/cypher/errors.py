@@ -176,7 +176,7 @@ class NeedsImplicitTransaction(InvalidRequest):
     def __init__(self) -> None:
         super().__init__(
             "CALL { … } IN TRANSACTIONS can only be executed in an implicit transaction: send it "
-            "by itself, with session.run"
+            "by itself, as a driver's session.run does"
         )
 
 

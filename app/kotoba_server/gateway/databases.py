@@ -81,7 +81,14 @@ def with_neo4j_database(scope: Scope, cluster: Database) -> Scope:
     if before or not (name := tail.partition("/")[0]):
         return scope
     name = name.lower() if name.isascii() else name
-    return {**scope, "database": name, "served": cluster.database(name), "is_neo4j": True}
+    path = scope["path"].removesuffix("/")  # Neo4j ignores it
+    return {
+        **scope,
+        "path": path,
+        "database": name,
+        "served": cluster.database(name),
+        "is_neo4j": True,
+    }
 
 
 def served_by(scope: Scope, cluster: Database) -> Graph:

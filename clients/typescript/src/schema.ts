@@ -4341,6 +4341,11 @@ export interface components {
             /** Bookmarks */
             bookmarks?: string[] | null;
             /**
+             * Maxexecutiontime
+             * @description Seconds.
+             */
+            maxExecutionTime?: number | null;
+            /**
              * Impersonateduser
              * @description Not supported.
              */
@@ -8087,6 +8092,8 @@ export interface operations {
                 "access-mode"?: string;
                 /** @description A JSON array. */
                 bookmarks?: string;
+                /** @description Milliseconds. */
+                "max-execution-time"?: string;
             };
             path: {
                 database: string;
@@ -8702,6 +8709,8 @@ export interface operations {
                 "access-mode"?: string;
                 /** @description A JSON array. */
                 bookmarks?: string;
+                /** @description Milliseconds. */
+                "max-execution-time"?: string;
             };
             path: {
                 database: string;
@@ -8832,6 +8841,8 @@ export interface operations {
                 "access-mode"?: string;
                 /** @description A JSON array. */
                 bookmarks?: string;
+                /** @description Milliseconds. */
+                "max-execution-time"?: string;
             };
             path: {
                 database: string;
@@ -9067,6 +9078,8 @@ export interface operations {
                 "access-mode"?: string;
                 /** @description A JSON array. */
                 bookmarks?: string;
+                /** @description Milliseconds. */
+                "max-execution-time"?: string;
             };
             path: {
                 database: string;

@@ -192,3 +192,21 @@ async def test_the_path_of_a_mounting_application_names_no_database(served, moun
     async with httpx.AsyncClient(transport=transport, base_url=base_url, auth=("a", KEY)) as http:
         assert (await http.post("/v1/cypher", json=body)).json()["rows"] == [[1]]
         assert outcome(await http.post("/db/other/query/v2", json=body))[1] == "DatabaseNotFound"
+
+
+async def test_a_request_sets_its_timeout_up_to_the_limit(served):
+    _, http = served
+    endless = listed("UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b RETURN sum(a % b)")
+    stopped = await http.post(f"{TX}/commit", json=endless, headers={"max-execution-time": "20"})
+    assert outcome(stopped) == (200, "TransactionTimedOut")
+    refused = await http.post(f"{TX}/commit", json=endless, headers={"max-execution-time": "soon"})
+    assert outcome(refused) == (200, "Invalid")
+    begun = [await http.post(f"{QUERY}/tx", json={"maxExecutionTime": s}) for s in (0, 600, 10**9)]
+    default, longer, longest = (it.json()["transaction"]["expires"] for it in begun)
+    assert default < longer < longest
+
+
+async def test_a_path_may_end_with_a_slash(served):
+    _, http = served
+    assert (await http.post(f"{QUERY}/", json={"statement": "RETURN 1"})).status_code == 202
+    assert (await http.post(f"{TX}/commit/", json=listed("RETURN 1"))).json()["errors"] == []

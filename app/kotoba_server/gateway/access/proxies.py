@@ -13,7 +13,7 @@ __all__ = ["ReverseProxy", "public_prefix"]
 
 _HOPS_MAX: Final = 16
 """Entries of X-Forwarded-For that are read, from the right."""
-_NEO4J_ROUTE: Final = re.compile(r"/db/[^/]+/(query/v2|query/v2/tx|tx)(/\d+)?(/commit)?")
+_NEO4J_ROUTE: Final = re.compile(r"/db/[^/]+/(query/v2|query/v2/tx|tx)(/\d+)?(/commit)?/?")
 """``/db`` is a valid root path too. Such a path is already without it."""
 
 

@@ -61,19 +61,25 @@ class Exchange:
         self._transaction: CypherTransaction | None = None
         self._is_read_only = False
         self._session: Timestamp | None = None
+        self._timeout_ms: int | None = None
         self._statement_database = database_of(self._scope)
 
     @property
     def bookmarks(self) -> list[str]:
         return [] if self._session is None else [bookmark_of(self._session)]
 
-    async def open(self, access_mode: str | None, bookmarks: list[str] | None) -> None:
+    async def open(
+        self, access_mode: str | None, bookmarks: list[str] | None, timeout_ms: int
+    ) -> None:
         """Prepare for new work. Only a client with access learns that a database is missing."""
         if self._is_draining:
             raise Draining
         if (mode := (access_mode or "write").lower()) not in ("read", "write"):
             raise invalid("accessMode", "must be READ or WRITE")
         self._is_read_only, self._session = mode == "read", session_in(bookmarks or ())
+        self._timeout_ms = (
+            min(timeout_ms, self._cluster.config.limits.cypher_timeout_ms_max) or None
+        )
         name = database_of(self._scope)
         if name != SYSTEM_DATABASE and identity_of(self._scope).may("access", name):
             await self._cluster.find_database(name)
@@ -84,7 +90,9 @@ class Exchange:
             with self._handlers.access.audit.noting_refusals(self._scope):
                 authorize(identity_of(self._scope), ACCESS, name)
         mode = {"read_only": self._is_read_only, "session": self._session}
-        begun = self._handlers.begin(self._scope, None, integer_ids=True, stream=True, **mode)
+        begun = self._handlers.begin(
+            self._scope, self._timeout_ms, integer_ids=True, stream=True, **mode
+        )
         return begun.rpartition("-")[2]
 
     def expires_at(self, number: str) -> float:
@@ -192,7 +200,11 @@ class Exchange:
             self.commits, client = writes, client_of(scope)
             client.wants_notifications = True
             running = self._database.execute_cypher(
-                statement, session=self._session, stream=True, client=client
+                statement,
+                session=self._session,
+                timeout_ms=self._timeout_ms,
+                stream=True,
+                client=client,
             )
             result = await while_connected(self._receive, running, client.leave if writes else None)
         self._session = max(result.session, self._session or 0)

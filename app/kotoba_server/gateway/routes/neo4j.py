@@ -5,6 +5,7 @@ In both, a transaction is known by its number.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
@@ -73,7 +74,8 @@ async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim
             time_slice = exchange.out.time_slice
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
             if not number:
-                await exchange.open(query.access_mode, query.bookmarks)
+                timeout_ms = 1_000 * (query.max_execution_time or 0)
+                await exchange.open(query.access_mode, query.bookmarks, timeout_ms)
             if step == "begin":
                 stack.enter_context(exchange.transaction(number := exchange.begin()))
             if query.statement:
@@ -133,7 +135,8 @@ async def _statements(request: Request, step: _Step, exchange: Exchange, claim: 
             given, _ = await _read(request, exchange, claim, Neo4jStatements, stack)
             statements, is_read = given.statements if given else [], True
             if not number:
-                await exchange.open(request.headers.get("access-mode"), _bookmarks_in(request))
+                mode = request.headers.get("access-mode")
+                await exchange.open(mode, _bookmarks_in(request), _timeout_ms_in(request))
             commits = step == "commit" or (step == "run" and len(statements) != 1)
             if not number and (commits or step == "begin"):
                 stack.enter_context(exchange.transaction(number := exchange.begin()))
@@ -166,6 +169,12 @@ def _bookmarks_in(request: Request) -> list[str]:
         return _BOOKMARKS.decode(request.headers.get("bookmarks", "[]"))
     except msgspec.DecodeError:
         raise invalid("header.bookmarks", "must be a JSON array of strings") from None
+
+
+def _timeout_ms_in(request: Request) -> int:
+    if not re.fullmatch(r"[0-9]{1,19}", text := request.headers.get("max-execution-time", "0")):
+        raise invalid("header.max-execution-time", "must be a number of milliseconds")
+    return int(text)
 
 
 async def _write(statement: Neo4jStatement, exchange: Exchange) -> None:
@@ -223,6 +232,7 @@ class _StatementsBody:
     statements: Annotated[Neo4jStatements | None, Body()] = None
     access_mode: Annotated[Omissible[str], Header(description="`READ` or `WRITE`.")] = None
     bookmarks: Annotated[Omissible[str], Header(description="A JSON array.")] = None
+    max_execution_time: Annotated[Omissible[str], Header(description="Milliseconds.")] = None
 
 
 def _add(handler: _Handler, step: _Step, path: str, summary: str) -> None:
