@@ -11,6 +11,7 @@ from python_calamine import (
     CalamineError,
     CalamineSheet,
     CalamineWorkbook,
+    MergedCellsNotSupported,
     PasswordError,
     SheetTypeEnum,
     SheetVisibleEnum,
@@ -31,10 +32,12 @@ __all__ = ["read"]
 
 _ENCRYPTED: Final = "EncryptedPackage".encode("utf-16-le")
 _PROTECTED: Final = "the workbook is protected by a password; save it without one"
+_Range = tuple[tuple[int, int], tuple[int, int]]
 
 
 class _Sheet(NamedTuple):
     cells: CalamineSheet
+    merged: list[_Range]
     corrections: dict[int, dict[int, Correction]]
     notes: list[str]
 
@@ -61,13 +64,22 @@ def _load(path: Path, stamp: object, name: str | None) -> _Sheet:
                 if found is None:
                     notes.append("the file is irregular, so errors and dates before 1900 go unseen")
                 corrections = found.corrections if found else {}
-                return _Sheet(book.get_sheet_by_name(chosen), corrections, notes)
+                return _Sheet(*_cells(book, chosen), corrections, notes)
         except CalamineError as error:
             raw.seek(0)
             if isinstance(error, PasswordError) or _ENCRYPTED in raw.read():
                 raise Unreadable(_PROTECTED) from None
             why = f"not a complete, valid workbook, or one with a password: {error}"
             raise Unreadable(why) from None
+
+
+def _cells(book: CalamineWorkbook, name: str) -> tuple[CalamineSheet, list[_Range]]:
+    """Return a sheet, and its merged cells."""
+    try:
+        cells = book.get_sheet_by_name(name, load_merged_cells=True)
+        return cells, cells.merged_cell_ranges or []
+    except MergedCellsNotSupported:  # OpenDocument
+        return book.get_sheet_by_name(name, load_merged_cells=False), []
 
 
 def _choose(
@@ -78,9 +90,7 @@ def _choose(
     names = [
         one.name
         for one in sheets
-        if (
-            scans[one.name].values if one.name in scans else book.get_sheet_by_name(one.name).height
-        )
+        if (scans[one.name].values if one.name in scans else _cells(book, one.name)[0].height)
     ]
     if not names:
         raise Unreadable("the workbook is empty")
@@ -106,7 +116,7 @@ def _rows(sheet: _Sheet, raw: Stream, size: int) -> Iterator[SheetRow]:
         return
     left, (last, right) = sheet.cells.start[1], sheet.cells.end
     width = 1 + max([right, *(max(row) for row in sheet.corrections.values())])
-    merged = sorted(sheet.cells.merged_cell_ranges or (), reverse=True)
+    merged = sorted(sheet.merged, reverse=True)
     above: dict[int, tuple[int, object]] = {}
     """For a column inside merged cells, their last row and their value."""
     rows = sheet.cells.iter_rows()
