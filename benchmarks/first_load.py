@@ -102,6 +102,7 @@ def main(
     vertices: Annotated[int, typer.Option(min=1)] = 200_000,
     edges: Annotated[int, typer.Option(min=0)] = 1_000_000,
     nodes: Annotated[int, typer.Option(min=1)] = 3,
+    partitions: Annotated[int, typer.Option(min=1)] = 12,
     online: Annotated[bool, typer.Option(help="Also import without --bulk.")] = True,
     restore: Annotated[bool, typer.Option(help="Also back up, and restore elsewhere.")] = True,
 ) -> None:
@@ -118,7 +119,7 @@ def main(
             ways["import"] = ["import", "--again", *files]
         for way, arguments in ways.items():
             say(f"{way} of {rows:,} rows into {nodes} nodes")
-            options = {"backup_targets": str(backups)}
+            options = {"backup_targets": str(backups), "partition_count": partitions}
             with LocalCluster(nodes, folder=folder / way, options=options) as cluster:
                 cluster.wait_ready(READY_S)
                 print(f"{way:10} {measure(cluster, *arguments).told(rows)}", flush=True)

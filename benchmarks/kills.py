@@ -23,9 +23,9 @@ class Kill:
     elections_of_others: list[int]
 
 
-def measure_kills(count: int, say: Callable[[str], None]) -> list[Kill]:
+def measure_kills(count: int, partitions: int, say: Callable[[str], None]) -> list[Kill]:
     """Kill the meta group's leader ``count`` times, each time after leaders have settled."""
-    system = Kotoba()
+    system = Kotoba(partition_count=partitions)
     kills: list[Kill] = []
     try:
         system.start()

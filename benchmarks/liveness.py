@@ -25,16 +25,17 @@ __all__ = ["kill_lines", "load_lines"]
 
 def main(
     kills: Annotated[int, typer.Option(min=0, help="How many servers are killed.")] = 20,
+    partitions: Annotated[int, typer.Option(min=1, help="Of the cluster for the kills.")] = 12,
     rolling: Annotated[bool, typer.Option(help="Restart all servers in turn under load.")] = True,
     turnover: Annotated[
         bool, typer.Option(help="Grow from one server to five under load, and shrink to three.")
     ] = True,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
-    """Measure a local cluster of three servers with 64 partitions."""
+    """Measure a local cluster of three servers."""
     document: dict[str, Any] = {}
     if kills:
-        killed = measure_kills(kills, say)
+        killed = measure_kills(kills, partitions, say)
         document["kills"] = [asdict(kill) for kill in killed]
         print("\n".join(kill_lines(killed)))
     if rolling:

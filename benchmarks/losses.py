@@ -3,7 +3,7 @@
     python -m benchmarks.losses --vertices 10000 --edges 40000 disk majority
 
 Each case gets a three-server cluster with a graph, and a client that writes continuously. The
-commands of that page run without delay, so the operator's reaction time is not included.
+manual's commands run without delay, so the operator's reaction time is not included.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from benchmarks.first_load import READY_S, measure, write_files
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
+PARTITIONS: Final = 12
 WRITE_EVERY_S: Final = 0.01
 ATTEMPT_S: Final = 0.25
 """How long the client waits before it tries another server."""
@@ -91,6 +92,7 @@ def _whole_again(cluster: LocalCluster, began: float) -> str:
 
 @contextmanager
 def _beside(cluster: LocalCluster, **options: object) -> Iterator[LocalCluster]:
+    options["partition_count"] = PARTITIONS
     with LocalCluster(folder=cluster.folder / "other", options=options) as other:
         other.wait_ready(READY_S)
         yield other
@@ -178,7 +180,7 @@ def main(
         with tempfile.TemporaryDirectory() as name:
             folder = Path(name)
             (folder / "backups").mkdir()
-            options = {"backup_targets": folder / "backups"}
+            options = {"backup_targets": folder / "backups", "partition_count": PARTITIONS}
             say(f"{loss}: {vertices + edges:,} entities")
             with LocalCluster(folder=folder / "cluster", options=options) as cluster:
                 cluster.wait_ready(READY_S)

@@ -97,16 +97,16 @@ class System(Loaded, Protocol):
 
 
 class Kotoba:
-    """A Kotoba cluster with default settings, optionally with client and peer TLS."""
+    """A Kotoba cluster, optionally with client and peer TLS."""
 
     name = "kotoba"
 
-    def __init__(self, *, tls: bool = False) -> None:
+    def __init__(self, *, tls: bool = False, **settings: object) -> None:
         self._certs = tempfile.TemporaryDirectory(prefix="kotoba-certs-") if tls else None
         folder = None if self._certs is None else Path(self._certs.name)
         if folder is not None:
             make_certificates(folder, [NodeSpec(f"node{n}", (HOST,)) for n in (1, 2, 3)])
-        self._cluster = LocalCluster(3, certs=folder)
+        self._cluster = LocalCluster(3, certs=folder, options=settings)
 
     def start(self) -> None:
         self._cluster.start()
