@@ -115,6 +115,7 @@ async def test_a_transaction_sees_its_own_changes_and_shows_them_at_its_commit(
         assert await session.last_bookmarks()
 
 
+@pytest.mark.usefixtures("brief_locks")
 async def test_one_of_two_conflicting_transactions_gets_a_retryable_error(
     driver: AsyncDriver,
 ) -> None:

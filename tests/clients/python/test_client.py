@@ -36,7 +36,8 @@ pytestmark = pytest.mark.process
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    with LocalCluster(3, folder=tmp_path_factory.mktemp("cluster")) as three:
+    folder = tmp_path_factory.mktemp("cluster")
+    with LocalCluster(3, folder=folder, options={"partition_count": 6}) as three:
         three.wait_settled(START_S)
         yield three
 

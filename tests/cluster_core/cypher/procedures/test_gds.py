@@ -505,6 +505,7 @@ async def test_a_statement_that_the_server_runs_again_repeats_its_changes(node, 
     assert await value_of(node, "RETURN gds.graph.exists('again')") is False
 
 
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_transaction_that_conflicts_can_run_again(node):
     async def attempt(*, is_disturbed):
         transaction = node.begin_cypher(timeout_ms=60_000)

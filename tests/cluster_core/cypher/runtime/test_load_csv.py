@@ -101,6 +101,7 @@ async def test_a_malformed_row_fails_only_after_the_rows_before_it(cluster, tmp_
     assert (raised.value.extra["committed"], await count(cluster, "nodes")) == (1, 2)
 
 
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_transaction_is_not_replayed_with_other_content(cluster, tmp_path):
     await rows(cluster, "CREATE (:Owner)")
     transaction = cluster.begin_cypher()
