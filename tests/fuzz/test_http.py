@@ -33,7 +33,10 @@ HONEST: Final = (
     b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\x81\x80abcd",
     b"POST /internal/v1/stream" + HEAD + b"kotoba-node: b\r\nContent-Length: 4\r\n\r\n\0\0\0\0",
 )
+STATEMENT: Final = {"statement": "RETURN $a", "parameters": {"a": [1]}}
 MORE: Final = {
+    "/db/{database}/query/v2": STATEMENT | {"accessMode": "READ", "maxExecutionTime": 5},
+    "/db/{database}/tx/commit": {"statements": [STATEMENT | {"resultDataContents": ["graph"]}]},
     "/v1/operations/batch": {"operations": [{"op": "create_node", "ref": "a", "labels": ["A"]}]},
     "/v1/blocks": {"cids": [CID_EXAMPLE]},
 }
@@ -154,6 +157,8 @@ async def test_fuzzed_api_requests_are_handled(keys: bool) -> None:
                 text = mutated_bytes(chance, text)
             values = ("", "0", "-1", "9" * 30, "\0", "é", "true", "strong", CID_EXAMPLE, "%")
             parameters = {name: chance.choice(values) for name in names if chance.random() < 0.3}
+            if chance.random() < 0.8:
+                path = path.replace("/db/{database}", "/db/neo4j")
             for name in re.findall("{.*?}", path):
                 path = path.replace(name, chance.choice(("1", "%00", "%ff", CID_EXAMPLE)))
             kind = "application/" + chance.choice(("json", "json", "json", "x-ndjson"))
@@ -163,7 +168,8 @@ async def test_fuzzed_api_requests_are_handled(keys: bool) -> None:
             said = (method, path, parameters, text[:2_000], answer.text[:2_000])
             assert answer.status_code not in (401, 500), said
             if answer.status_code >= 400 and not path.startswith(("/readyz", "/v1/health")):
-                assert answer.json()["code"], said
+                error = answer.json()["errors"][0] if path.startswith("/db/") else answer.json()
+                assert error["code"], said
 
         await _is_well(address)  # with data in it, no bulk load can close the cluster
         await fuzz(run, cases=600)

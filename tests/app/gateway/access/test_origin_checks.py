@@ -43,7 +43,11 @@ async def test_every_route_refuses_a_cross_origin_request(
     headers: dict[str, str],
 ) -> None:
     answer = await client.request(method, path, headers=headers)
-    assert (answer.status_code, answer.json()["code"]) == (403, "forbidden")
+    assert answer.status_code == 403
+    if path.startswith("/db/"):
+        assert answer.json()["errors"][0]["code"] == "Neo.ClientError.Security.Forbidden"
+    else:
+        assert answer.json()["code"] == "forbidden"
     assert not database.calls
 
 
