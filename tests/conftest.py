@@ -12,6 +12,7 @@ from typing import Any
 
 import httpx
 import pytest
+import typer
 from fastapi import routing
 from hypothesis import HealthCheck, settings
 from opentelemetry import trace
@@ -123,15 +124,28 @@ def shared_trust_store() -> Iterator[None]:
 
 @pytest.fixture(scope="session", autouse=True)
 def shared_route_signatures() -> Iterator[None]:
-    """Analyze each endpoint's signature once. FastAPI does so for each application."""
+    """Analyze each endpoint's signature and responses once. FastAPI does so per application."""
     name = "_build_dependant_with_parameterless_dependencies"
     shared = lru_cache(1_024)(getattr(routing, name))
+    response_field = lru_cache(4_096)(routing.create_model_field)
 
     def build(*, path: str, call: Any, dependencies: Any) -> Any:
         return shared(path=path, call=call, dependencies=tuple(dependencies))
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(routing, name, build)
+        patch.setattr(routing, "create_model_field", response_field)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_parsers() -> Iterator[None]:
+    """Build the parsers of a program's commands once. Typer does so for each command line.
+
+    A test that changes a parser must use ``monkeypatch``.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
         yield
 
 

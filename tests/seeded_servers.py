@@ -16,6 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster_core.server import lifecycle
 from tests.seeds import SEED
 
 _TOPIC_FOLDER = re.compile(r"(?<=^tests/)documentation/|(?<=^tests/cluster_core/cypher/)\w+/")
@@ -48,7 +49,7 @@ def _seeded(user: str) -> Iterator[None]:
     numbers = count()
     module = SimpleNamespace(Random=lambda: _SeededNonces(f"{SEED} {user} {next(numbers)}"))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster_core.server.lifecycle.random_module", module)
+        patch.setattr(lifecycle, "random_module", module)
         yield
 
 

@@ -43,11 +43,11 @@ def commands() -> list[str]:
     return sorted(found)
 
 
-def disarm(command: Any) -> None:
+def disarm(command: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make ``command`` and its subcommands parse their arguments without running."""
     for below in getattr(command, "commands", {}).values():
-        disarm(below)
-    command.callback = None
+        disarm(below, monkeypatch)
+    monkeypatch.setattr(command, "callback", None)
 
 
 @pytest.mark.slow
@@ -62,7 +62,7 @@ def test_documented_commands_parse(
             Path(file).parent.mkdir(parents=True, exist_ok=True)
             Path(file).touch()
     command = typer.main.get_command(APPS[name])
-    disarm(command)
+    disarm(command, monkeypatch)
     command.main(arguments, prog_name=name, standalone_mode=False)
 
 
