@@ -21,15 +21,16 @@ from kotoba_server.gateway import access
 from kotoba_server.gateway.access import ROLES, digest_of, websockets
 from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.fast_path import FastPath
-from kotoba_server.gateway.main import Gateway, create_api, create_app
+from kotoba_server.gateway.main import Gateway, create_app
 from tests.app.asgi import Socket, http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import FakeDatabase
+from tests.app.openapi import openapi_document
 
 ROLES_OF_KEYS: tuple[Role, ...] = ("reader", "writer", "admin")
 OPERATIONS = [
     (method.upper(), path)
-    for path, operations in create_api().openapi()["paths"].items()
+    for path, operations in openapi_document()["paths"].items()
     for method in operations
     if not path.startswith("/v1/databases/{database}/")  # test_database_isolation.py has these
 ]

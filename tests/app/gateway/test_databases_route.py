@@ -7,7 +7,7 @@ import pytest
 from cluster_core.errors import NotLeader
 from kotoba_server.gateway.access import ROLES
 from kotoba_server.gateway.databases import has_prefix_form
-from kotoba_server.gateway.main import create_api
+from tests.app.openapi import openapi_document
 
 CREATE = {"op": "create_node", "labels": ["Person"]}
 
@@ -49,7 +49,7 @@ async def test_metrics_count_a_prefixed_request_under_its_plain_route(client, da
 
 @pytest.mark.slow
 def test_the_document_has_the_prefixed_form_of_each_route_of_a_database():
-    paths = create_api().openapi()["paths"]
+    paths = openapi_document()["paths"]
     for (method, path), role in ROLES.items():
         if has_prefix_form(path) and method != "WEBSOCKET":
             operation = paths[f"/v1/databases/{{database}}{path[3:]}"][method.lower()]

@@ -19,6 +19,7 @@ from kotoba_server.gateway.main import Gateway, create_app
 from tests.app.asgi import http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.app.openapi import openapi_document
 from tests.waiting import idle
 
 CREATE = b'{"op": "create_node"}'
@@ -150,7 +151,7 @@ async def test_every_fast_route_is_documented_and_tested_through_the_router(
     gateway: Gateway,
 ) -> None:
     fast_path = FastPath(gateway.api.state.handlers, gateway.access, gateway.metrics)
-    paths = gateway.api.openapi()["paths"]
+    paths = openapi_document()["paths"]
     for method, path in fast_path.by_method_and_path:
         assert method.lower() in paths[path]
         assert (method, path) in {request[:2] for request in FAST_REQUESTS}

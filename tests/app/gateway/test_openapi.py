@@ -20,15 +20,14 @@ from kotoba_server.gateway.openapi_export import PATH, openapi_text
 from kotoba_server.gateway.problems import ERRORS_BY_CODE, problem_document
 from kotoba_server.gateway.routes.events import event_json
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
+from tests.app.openapi import openapi_document
 
 METHODS = ("get", "post", "put", "patch", "delete")
 
 
 @pytest.fixture(scope="module")
 def document() -> dict[str, Any]:
-    from kotoba_server.gateway.main import create_api
-
-    return create_api().openapi()
+    return openapi_document()
 
 
 def reference(name: str) -> dict[str, str]:

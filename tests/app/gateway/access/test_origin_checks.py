@@ -12,14 +12,15 @@ import pytest
 
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.access.origin_checks import CACHED_MAX, OriginChecks
-from kotoba_server.gateway.main import Gateway, create_api
+from kotoba_server.gateway.main import Gateway
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.openapi import openapi_document
 
 EVIL = "http://evil.example"
 ROUTES = [
     (method.upper(), path)
-    for path, methods in create_api().openapi()["paths"].items()
+    for path, methods in openapi_document()["paths"].items()
     for method in methods
 ] + [("GET", path) for path in ("/", "/docs", "/redoc", "/openapi.json", "/docs-static/a.js")]
 

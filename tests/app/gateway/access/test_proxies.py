@@ -9,9 +9,10 @@ from starlette.responses import Response
 
 from kotoba_server.gateway.access import ROUTES
 from kotoba_server.gateway.access.proxies import ReverseProxy
-from kotoba_server.gateway.main import create_api, create_app
+from kotoba_server.gateway.main import create_app
 from kotoba_server.settings import NodeSettings
 from tests.app.asgi import http_scope
+from tests.app.openapi import openapi_document
 
 
 def client_of(gateway):
@@ -84,7 +85,7 @@ def test_a_root_path_may_begin_like_the_routes_of_neo4j(root):
 @pytest.mark.slow
 def test_ambiguous_or_malformed_proxy_settings_are_refused():
     assert NodeSettings(root_path="/a/b/").root_path == "/a/b"
-    routes = [f"/{path.split('/')[1]}" for path in create_api().openapi()["paths"] if path != "/"]
+    routes = [f"/{path.split('/')[1]}" for path in openapi_document()["paths"] if path != "/"]
     for path in ("graph", "/a b", "//host", "/a/..", "/docs/a", *set(routes) - {"/db"}):
         with pytest.raises(ValidationError, match="root_path"):
             NodeSettings(root_path=path)
