@@ -168,6 +168,12 @@ def short_regex_limits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
+def short_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make ``UNWIND`` emit 100 rows at a time, so that a short result can have several parts."""
+    monkeypatch.setattr("cluster_core.cypher.runtime.operators.rows.BATCH", 100)
+
+
+@pytest.fixture
 def brief_locks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Pass an idle lock holder at the first look, for tests that write beside their own one."""
     monkeypatch.setattr("cluster_core.txn.claims.claimant.IDLE_S", 0.1)

@@ -24,6 +24,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 COUNT = 3_500
 NUMBERS = f"UNWIND range(1, {COUNT}) AS n RETURN n"
 ALL_NUMBERS = list(range(1, COUNT + 1))
+FEW = "UNWIND range(1, 350) AS n RETURN n"
+FEW_NUMBERS = ALL_NUMBERS[:350]
 FAILING = f"UNWIND range(1, {COUNT}) AS n RETURN n + 0 / ({COUNT} - n) AS n"
 ENDLESS = "UNWIND range(1, 9000) AS a UNWIND range(1, 9000) AS b RETURN $text"
 TEXT = "x" * 2_000
@@ -99,35 +101,38 @@ async def until_blocked(cluster, computed):
     assert sum(computed) * len(TEXT) < 64 << 20
 
 
-@pytest.mark.parametrize("fetch_size", [-1, 700, 1_000])
+@pytest.mark.usefixtures("short_batches")
+@pytest.mark.parametrize("fetch_size", [-1, 70, 100])
 async def test_the_driver_receives_every_row(driver, computed, fetch_size):
     async def read(runner):
-        return await (await runner.run(NUMBERS)).value()
+        return await (await runner.run(FEW)).value()
 
     async with driver.session(fetch_size=fetch_size) as session:
-        assert await read(session) == ALL_NUMBERS
+        assert await read(session) == FEW_NUMBERS
         assert (await session.last_bookmarks()).raw_values
-        assert await session.execute_read(read) == ALL_NUMBERS
-    assert computed
+        assert await session.execute_read(read) == FEW_NUMBERS
+    assert computed == [100, 100, 50] * 2
 
 
-async def test_the_driver_reads_and_writes_while_it_iterates(driver):
+@pytest.mark.usefixtures("short_batches")
+async def test_the_driver_reads_and_writes_while_it_iterates(driver, computed):
     async def copy(transaction):
         seen = []
-        async for (n,) in await transaction.run(NUMBERS):
+        async for (n,) in await transaction.run(FEW):
             seen.append(n)
             if n == 1:
-                assert await (await transaction.run(NUMBERS)).value() == ALL_NUMBERS
-            if n % 1_500 == 0:
+                assert await (await transaction.run(FEW)).value() == FEW_NUMBERS
+            if n % 150 == 0:
                 await transaction.run("CREATE (:Copy {n: $n})", n=n)
         return seen
 
-    async with driver.session() as session:
-        assert await session.execute_write(copy) == ALL_NUMBERS
+    async with driver.session(fetch_size=100) as session:
+        assert await session.execute_write(copy) == FEW_NUMBERS
+    assert sorted(computed) == [50, 50, 100, 100, 100, 100]
     copies = await driver.execute_query(
-        "MATCH (c:Copy) UNWIND range(1, 1200) AS i RETURN c ORDER BY c.n"
+        "MATCH (c:Copy) UNWIND range(1, 120) AS i RETURN c ORDER BY c.n"
     )
-    assert [node["n"] for (node,) in copies.records] == [1_500] * 1_200 + [3_000] * 1_200
+    assert [node["n"] for (node,) in copies.records] == [150] * 120 + [300] * 120
 
 
 async def test_the_driver_raises_a_failure_after_the_first_rows(driver, cluster):

@@ -208,12 +208,15 @@ async def test_a_parameter_may_be_larger_than_a_value(cluster: KotobaCluster) ->
     [
         "RETURN range(1, $n)",
         "UNWIND [$n] AS n CALL (n) { RETURN range(1, n) AS r } IN TRANSACTIONS RETURN r",
-        "UNWIND range(1, 60000) AS i RETURN range(1, i / 60000 * $n)",
+        "UNWIND range(1, 2500) AS i RETURN range(1, i / 2500 * $n)",
     ],
 )
-async def test_the_size_of_a_value_is_a_setting(statement) -> None:
+async def test_the_size_of_a_value_is_a_setting(statement, monkeypatch) -> None:
+    monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 1 << 10)
+
     async def read_all(n):
         part = await node.execute_cypher(statement, {"n": n}, stream=True)
+        assert part.rest is not None or "2500" not in statement
         while part.rest is not None:
             part = await part.rest.next()
         return part.rows[-1]

@@ -148,11 +148,12 @@ async def test_a_streamed_result_ends_with_its_notifications(server, monkeypatch
     assert PRODUCT in response.text.splitlines()[-1]
 
 
+@pytest.mark.usefixtures("short_batches")
 async def test_a_warning_from_later_parts_reaches_the_client_once(server, monkeypatch):
     monkeypatch.setattr(result_buffer, "PART_BYTES", 1)
     monkeypatch.setattr(paging.Page, "_lacks_memory", lambda _: True)
-    statement = """UNWIND range(1, 3000) AS n RETURN n UNION ALL
-    OPTIONAL MATCH (a:Nobody) UNWIND range(1, 3000) AS n RETURN n SKIP 1"""
+    statement = """UNWIND range(1, 300) AS n RETURN n UNION ALL
+    OPTIONAL MATCH (a:Nobody) UNWIND range(1, 300) AS n RETURN n SKIP 1"""
     async with driver_of(server, 5, 8) as driver:
         summary = (await driver.execute_query(statement)).summary
     assert [status.gql_status for status in summary.gql_status_objects] == ["01000", "00000"]

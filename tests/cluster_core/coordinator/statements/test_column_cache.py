@@ -139,11 +139,12 @@ async def test_large_records_shorten_only_the_batches_of_statements_that_read_th
 
 
 async def test_damage_under_a_stream_changes_no_row(node, monkeypatch) -> None:
-    monkeypatch.setattr(builder, "_batch_rows", lambda _: 500)
-    monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 1_000)
-    await node.execute_cypher("UNWIND range(1, 3000) AS n CREATE (:Item {v: range(n, n + 40)})")
+    monkeypatch.setattr(builder, "_batch_rows", lambda _: 100)
+    monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 200)
+    await node.execute_cypher("UNWIND range(1, 600) AS n CREATE (:Item {v: range(n, n + 40)})")
     statement = "MATCH (i:Item) RETURN i.v[0]"
     part = await node.execute_cypher(statement, stream=True)
+    assert part.rest is not None
     cached = cache_of(node).latest
     cached.file._file.content.clear()
     cached.shrink(0)
@@ -152,5 +153,5 @@ async def test_damage_under_a_stream_changes_no_row(node, monkeypatch) -> None:
         part = await part.rest.next()
         rows += part.rows
     assert cached.file.is_damaged
-    assert sorted(rows) == [[n] for n in range(1, 3001)]
+    assert sorted(rows) == [[n] for n in range(1, 601)]
     assert sorted((await node.execute_cypher(statement)).rows) == sorted(rows)
