@@ -6,15 +6,16 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
+from cluster_core.columns.primitives import matrix
 from cluster_core.columns.primitives.similarity import EUCLIDEAN
 from cluster_core.errors import InvalidRequest
-from cluster_core.search import vector_graph
+from cluster_core.search import vector_graph, vector_space
 from cluster_core.search.vector import VectorStructure, vector_config
 from cluster_core.search.vector_graph import Graph, GraphOptions
 
-DIMENSIONS = 512
+DIMENSIONS = 128
 COUNT = 3_200
-"""Enough for a graph."""
+"""Enough for a graph under ``graph_searches``."""
 
 
 def structure_of(similarity="cosine", **settings):
@@ -23,7 +24,7 @@ def structure_of(similarity="cosine", **settings):
 
 
 def add(structure, first_row, vectors):
-    entries = [structure.entry_of({"v": list(map(float, it))}) for it in vectors]
+    entries = [structure.entry_of({"v": np.asarray(it, float).tolist()}) for it in vectors]
     structure.add(first_row, entries)
 
 
@@ -32,22 +33,25 @@ def settle(structure):
         structure.maintain()
 
 
-def embeddings(count, seed=0):
-    basis = np.random.default_rng(0).standard_normal((8, DIMENSIONS)) / 50
+def embeddings(count, seed=0, dimensions=DIMENSIONS):
+    basis = np.random.default_rng(0).standard_normal((8, dimensions)) / math.sqrt(5 * dimensions)
     return np.random.default_rng(seed + 1).standard_normal((count, 8)) @ basis
 
 
-def true_scores(similarity, vectors, query):
+def true_scores(similarity, vectors, queries):
+    """Return a row of scores for each query."""
+    products, squares = queries @ vectors.T, np.einsum("ij,ij->i", vectors, vectors)
+    query_squares = (queries**2).sum(axis=1, keepdims=True)
     if similarity == "euclidean":
-        return 1 / (1 + ((vectors - query) ** 2).sum(axis=1))
-    return (1 + vectors @ query / np.linalg.norm(vectors, axis=1) / np.linalg.norm(query)) / 2
+        return 1 / (1 + squares - 2 * products + query_squares)
+    return (1 + products / np.sqrt(squares * query_squares)) / 2
 
 
 def recall(structure, vectors, is_visible, similarity="cosine"):
-    found = 0
-    for query in embeddings(10, seed=99):
+    found, queries = 0, embeddings(10, seed=99)
+    all_expected = true_scores(similarity, vectors[: len(is_visible)], queries)
+    for query, expected in zip(queries, all_expected, strict=True):
         rows, scores = structure.search(structure.parse(query.tolist()), 10, is_visible, [])
-        expected = true_scores(similarity, vectors[: len(is_visible)], query)
         assert len(set(rows.tolist())) == 10
         assert is_visible[rows].all()
         assert scores == pytest.approx(expected[rows], abs=1e-6)
@@ -65,8 +69,11 @@ def graph_searches(monkeypatch):
         widths.append(count)
         return nearest(self, vector, count)
 
-    monkeypatch.setattr(vector_graph, "SEGMENT_BYTES", 1_500_000)
-    monkeypatch.setattr(Graph, "cost", lambda self, count: count / 5)
+    monkeypatch.setattr(vector_graph, "SEGMENT_BYTES", 560_000)
+    monkeypatch.setattr(vector_graph, "_STEP_US", 2_500)
+    monkeypatch.setattr(vector_space, "_GRAPH_FROM_US", 120)
+    monkeypatch.setattr(matrix, "_RUN_FLOATS", 512 * DIMENSIONS)
+    monkeypatch.setattr(Graph, "cost", lambda self, count: count / 12.5)
     monkeypatch.setattr(Graph, "nearest", recorded)
     return widths
 
@@ -134,7 +141,7 @@ def test_only_vectors_of_the_querys_length_are_compared():
 
 
 def test_a_vector_scores_exactly_one_against_itself():
-    structure, vectors = structure_of(), embeddings(50)
+    structure, vectors = structure_of(), embeddings(50, dimensions=512)
     add(structure, 0, vectors)
     for row, vector in enumerate(vectors):
         hits = structure.search(structure.parse(vector.tolist()), 1, np.ones(50, bool), [])
@@ -149,6 +156,7 @@ def test_the_graph_finds_neighbours_under_any_mask(similarity, is_quantized, gra
     structure, vectors = structure_of(similarity, **settings), embeddings(COUNT + 300)
     add(structure, 0, vectors[:COUNT])
     settle(structure)
+    assert len(structure._spaces[DIMENSIONS]._graph._segments) > 1
     add(structure, COUNT, vectors[COUNT:])
     rows = np.arange(len(vectors))
     for is_visible in (rows >= 0, rows % 2 == 0, rows[:2_500] >= 0, vectors[:, 0] > 0):
