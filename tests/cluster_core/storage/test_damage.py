@@ -11,9 +11,11 @@ import sys
 import threading
 import time
 from contextlib import closing
+from functools import cache
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import StorageDamaged, StorageFailed
@@ -26,6 +28,7 @@ ROOT = Path(__file__).parents[3]
 SIDECARS = (sidecar.WATERMARK, sidecar.INVENTORY, sidecar.MANIFEST_COPY)
 
 
+@cache
 def value_of(number):
     return random.Random(number).randbytes(300)
 
@@ -69,16 +72,23 @@ def largest(folder, pattern):
     return max(folder.glob(pattern), key=lambda path: path.stat().st_size)
 
 
-@pytest.fixture
-async def crashed(tmp_path):
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def original(tmp_path_factory):
     """400 synced batches: 200 in SST files, 100 in the recorded part of the log, 100 after it."""
-    engine = RocksEngine(tmp_path / "live")
+    folder = tmp_path_factory.mktemp("original")
+    engine = RocksEngine(folder / "live")
     await write(engine, range(200))
     engine.flush()
     await write(engine, range(200, 300))
     engine._scrubber._record()
     await write(engine, range(300, 400))
-    return crash_copy(engine, tmp_path / "live", tmp_path / "crashed")
+    return crash_copy(engine, folder / "live", folder / "crashed")
+
+
+@pytest.fixture
+def crashed(original, tmp_path):
+    """A copy of the original store, which the test may damage."""
+    return shutil.copytree(original, tmp_path / "crashed")
 
 
 def is_detected(folder):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -94,12 +96,26 @@ def test_a_key_with_very_many_versions_hides_no_other(engine: Engine, timestamp:
     assert list(mvcc.scan_at(engine, BEGIN, END, timestamp)) == expected
 
 
+@pytest.fixture(scope="module", params=["memory", "rocks"])
+def long_chains(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Engine]:
+    """A store with 2,000 versions of each of 20 keys. Tests only read it."""
+    engine: Engine = (
+        MemoryEngine()
+        if request.param == "memory"
+        else RocksEngine(tmp_path_factory.mktemp("chains"), write_buffer_bytes=1 << 20)
+    )
+    write(engine, {edge("A", n): dict.fromkeys(range(1, 2001), b"x") for n in range(20)})
+    yield engine
+    engine.close()
+
+
 @pytest.mark.parametrize("timestamp", [1, 1000, 2000])
 def test_long_version_chains_are_skipped_by_seeking(
-    engine: Engine, timestamp: int, monkeypatch: pytest.MonkeyPatch
+    long_chains: Engine, timestamp: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write(engine, {edge("A", n): dict.fromkeys(range(1, 2001), b"x") for n in range(20)})
-    scan = engine.scan(DATA, BEGIN, END)
+    scan = long_chains.scan(DATA, BEGIN, END)
     fetch, read = type(scan).fetch, 0
 
     def counted(scan: Scan) -> list[tuple[bytes, bytes]]:
@@ -109,7 +125,7 @@ def test_long_version_chains_are_skipped_by_seeking(
         return pairs
 
     monkeypatch.setattr(type(scan), "fetch", counted)
-    assert len(list(mvcc.scan_at(engine, BEGIN, END, timestamp))) == 20
+    assert len(list(mvcc.scan_at(long_chains, BEGIN, END, timestamp))) == 20
     assert 20 <= read < 4_000  # of 40,000
 
 
