@@ -49,7 +49,8 @@ def test_named_files_and_links_exist(document: Path) -> None:
 
 
 def test_pages_named_by_code_and_configuration_exist() -> None:
-    named = {page for path in files() for page in PAGE.findall(path.read_text(errors="ignore"))}
+    texts = (path.read_text(errors="ignore") for path in files())
+    named = {page for text in texts if "docs/" in text for page in PAGE.findall(text)}
     assert "docs/operate/monitoring.md" in named
     assert [page for page in named if not exists(page, ROOT / "README.md")] == []
 

@@ -128,7 +128,8 @@ def test_every_setting_is_read_somewhere() -> None:
 
 
 @pytest.mark.parametrize("setting", CORE_SETTINGS, ids=attrgetter("name"))
-def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
+def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 16 << 30)
     others = {
         "zone": "eu/1",
         "role": "witness",

@@ -30,6 +30,7 @@ from cluster_core import (
     UpdateNode,
     Vertex,
 )
+from cluster_core.common.config import ClusterConfig
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.write import merges
@@ -58,7 +59,7 @@ CONTENDED_MS = 60_000
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[KotobaCluster]:
-    cluster = KotobaCluster("node1")
+    cluster = KotobaCluster("node1", ClusterConfig(partition_count=8))
     await cluster.start("127.0.0.1:1")
     await cluster.ready()
     await cluster.declare_index("Person", "email", unique=True)
