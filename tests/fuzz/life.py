@@ -29,6 +29,7 @@ from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
 from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
@@ -81,6 +82,7 @@ async def live(world: World) -> None:
         await node.ask(_read_versions)
         await node.ask(partial(_gather, vertices=vertices))
         await node.ask(_scatter_a_fragment)
+        await node.ask(_ask_for_a_sample)
         await node.ask(_commit_large_transactions)
         await node.ask(_use_a_named_graph)
         await _roll_back_updates(node, vertices)
@@ -247,6 +249,11 @@ async def _scatter_a_fragment(cluster: KotobaCluster) -> None:
     text, parameters = "MATCH (v) RETURN v, sum(v.n + $one)", msgspec.msgpack.encode({"one": 1})
     piece = Piece(client.partitions)
     await client.scatter(FragmentRequest(text, parameters, 0, piece, 0, False, 1e6, 9_999, True))
+
+
+async def _ask_for_a_sample(cluster: KotobaCluster) -> None:
+    """Ask a peer for statistics, as a server without a replica does."""
+    assert await cluster.node.default._sampler._ask_holder(VERTEX, "Thing")
 
 
 async def _back_up(world: World) -> None:

@@ -13,14 +13,16 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import Final
+from typing import Annotated, Final
+
+import msgspec
 
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.ordering import order_key
-from cluster_core.graph.model.records import record_kind, record_properties
+from cluster_core.graph.model.records import EDGE, VERTEX, record_kind, record_properties
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import SLICE_WORK, record_work
 from cluster_core.replication.messaging.methods import Codec, Method
@@ -80,10 +82,12 @@ class Sample:
 
 _UNKNOWN: Final = Sample(1_000.0, [])
 
+_Subject = tuple[Annotated[int, msgspec.Meta(ge=VERTEX, le=EDGE)], str | None]
+"""A kind of entity, and a label."""
 _Drawn = tuple[float, list[bytes]] | None
 """An estimated count and some records, or None without a replica."""
-_SAMPLE: Final = Method[tuple[int, str | None], _Drawn](
-    "sample", Codec.msgpack(tuple[int, str | None]), Codec.msgpack(_Drawn), cancellable=True
+_SAMPLE: Final = Method[_Subject, _Drawn](
+    "sample", Codec.msgpack(_Subject), Codec.msgpack(_Drawn), cancellable=True
 )
 
 
