@@ -23,3 +23,7 @@ export function writeList(name: string, list: readonly unknown[], store = storag
     return false;
   }
 }
+
+export function removeList(name: string, store = storage): void {
+  store.removeItem(`kotoba.${name}`);
+}

@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { pageDatabase } from "../client.js";
-import { readList, writeList } from "../storage.js";
+import { readList, removeList, writeList } from "../storage.js";
 import type { Result } from "./result.js";
 
 export type View = "graph" | "table" | "plan" | "json";
@@ -23,7 +23,10 @@ export const result = signal<Result>();
 export const pinned = signal<Result>();
 /** The database that the editor's statements run in, which `:use` changes. */
 export const editorDatabase = signal(usedBeforeReload() ?? pageDatabase);
-editorDatabase.subscribe((name) => void writeList("used", [pageDatabase, name], sessionStorage));
+editorDatabase.subscribe((name) => {
+  if (name === pageDatabase) removeList("used", sessionStorage);
+  else writeList("used", [pageDatabase, name], sessionStorage);
+});
 export const messages = signal<readonly Message[]>([]);
 export const view = signal<View>("graph");
 /** The run in progress. */
