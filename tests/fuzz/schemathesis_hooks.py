@@ -46,10 +46,12 @@ BEYOND_SCHEMAS: Final = (
     "needs exactly one of text, query and vector",
     "requires every_s",
     "applies only to the restore of a whole cluster",
+    "applies only to neo4j",  # a compatibility level
     "cannot be combined with full or every_s",
     "must not be above upto",
     "sent with the same upto",  # a cursor of pages
     # Conditions on the current state.
+    "must be one of 0.3, ",  # the compatibility levels of this release
     "a pin only moves forward",
     "`neo4j` cannot be dropped",
     "cannot change the existing database",  # its partition count
@@ -113,11 +115,13 @@ def filter_failure(
     if case.path.startswith("/db/") and failure.code in ("ST101", "ST201", "ST202"):
         return _is_wrong_for_neo4j(failure, case, response)
     if failure.code == "ST201":  # "invalid request not refused", but 413 is a refusal too
-        return response.status_code < 400 and not _is_refused_in_a_batch(case, response)
+        is_accepted = response.status_code < 400 and not _is_refused_in_a_batch(case, response)
+        return is_accepted and not _is_ended_by_its_id(failure, case)
     if failure.code == "ST302":  # it guesses that a new database's id is its name in the path
         return not str(case.path_parameters.get("database", "")).isdigit()
     if failure.code not in ("ST101", "ST202"):
-        return True
+        # A DELETE takes the last segment for an id, so Allow lists it.
+        return (failure.code, case.path) != ("ST205", "/db/{database}/tx/commit")
     problem = response.json()
     if problem.get("code", "unavailable") in STATE:  # /readyz and /v1/health have none
         return False
@@ -139,6 +143,12 @@ def _is_wrong_for_neo4j(failure: Failure, case: schemathesis.Case[Any], response
     if failure.code == "ST201":  # the transactional API ignores unknown fields
         return not codes and "/query/" in case.path and response.status_code < 400
     return any(".DatabaseError." in code for code in codes)
+
+
+def _is_ended_by_its_id(failure: Failure, case: schemathesis.Case[Any]) -> bool:
+    """A transaction's id names its database, so its end ignores the one in the path."""
+    is_end = _route(case).startswith("/v1/cypher/transactions/{id}")
+    return is_end and "parameter `database` in path" in failure.message
 
 
 def _route(case: schemathesis.Case[Any]) -> str:

@@ -37,7 +37,9 @@ class Neo4jQuery(_Model):
     include_counters: bool | None = None
     access_mode: Annotated[str | None, Field(description="`READ` or `WRITE`.")] = None
     bookmarks: Annotated[list[str], Field(max_length=ITEMS_MAX, fail_fast=True)] | None = None
-    max_execution_time: Annotated[int | None, Field(ge=0, description="Seconds.")] = None
+    max_execution_time: Annotated[int | None, Field(ge=0, lt=1 << 31, description="Seconds.")] = (
+        None
+    )
     impersonated_user: Annotated[str | None, Field(description="Not supported.")] = None
 
 
