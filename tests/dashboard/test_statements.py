@@ -100,15 +100,19 @@ def test_following_the_advice_cuts_the_rows_read_tenfold(visitor, cluster, drive
         run_load(drivers)
         before = read_per_call(page)
         expect(advice).to_have_count(len(KEYS))
-        top = page.locator("tbody tr:nth-child(-n + 3) .proposal").all_inner_texts()
+        merges = rows_of(page).filter(has_text="MERGE")  # their rank depends on timing
+        commands = merges.locator(".proposal").all_inner_texts()
+        assert len(commands) == len(KEYS)
         for label, key in KEYS.items():
-            assert any(f":{label})" in command and f".{key})" in command for command in top), top
+            assert any(f":{label})" in command and f".{key})" in command for command in commands), (
+                commands
+            )
 
-        rows_of(page).first.get_by_role("button", name="MERGE").click()
+        merges.first.get_by_role("button", name="MERGE").click()
         expect(page.get_by_role("region", name="The last plan")).to_contain_text("Merge")
         look(page, "the statements")
 
-        for created, command in enumerate(top):
+        for created, command in enumerate(commands):
             button(rows_of(page), command).click()
             expect(page.get_by_role("textbox", name="Query")).to_have_text(command)
             assert len(db.cypher("SHOW RANGE INDEXES")) == created
