@@ -17,7 +17,7 @@ __all__ = ["SPECIAL_FORMS", "SpecialForm"]
 @dataclass(frozen=True, kw_only=True)
 class SpecialForm(Signature):
     syntax: str
-    """What stands between the parentheses of its signature."""
+    """The argument list of its signature."""
 
 
 def _form(name: str, syntax: str, gives: Kind, **takes: Kind) -> SpecialForm:

@@ -139,7 +139,7 @@ def by_partition(item):
 
 
 async def outcome(node, statements, *, by_columns):
-    """What a transaction returns and would commit, and the keys that it has read."""
+    """Return a transaction's results, its write sets and its read set."""
     results, transaction = [], node.begin_cypher(eager_constraints=True)
     context, store = transaction._context, transaction._store
     store._origin = lambda: cid_assignment.Origin(bytes(16), 0, {})

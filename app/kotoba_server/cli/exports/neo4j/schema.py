@@ -18,7 +18,7 @@ _OLD_PROVIDER: Final = ", indexProvider: 'vector-1.0'}"
 class Schema(NamedTuple):
     script: str
     omitted: list[str]
-    """What the script lacks, with the reasons."""
+    """The omitted indexes, constraints and options, each with its reason."""
     enterprise: list[str]
     """The constraints that Neo4j Community refuses. They come last, so that all else is loaded."""
 
