@@ -100,19 +100,17 @@ def test_following_the_advice_cuts_the_rows_read_tenfold(visitor, cluster, drive
         run_load(drivers)
         before = read_per_call(page)
         expect(advice).to_have_count(len(KEYS))
-        merges = rows_of(page).filter(has_text="MERGE")  # their rank depends on timing
-        commands = merges.locator(".proposal").all_inner_texts()
-        assert len(commands) == len(KEYS)
+        button(page, "Rows read").click()  # the order by time varies on a busy machine
+        expect(page.locator("[aria-sort=descending]")).to_have_text("Rows read")
+        top = page.locator("tbody tr:nth-child(-n + 3) .proposal").all_inner_texts()
         for label, key in KEYS.items():
-            assert any(f":{label})" in command and f".{key})" in command for command in commands), (
-                commands
-            )
+            assert any(f":{label})" in command and f".{key})" in command for command in top), top
 
-        merges.first.get_by_role("button", name="MERGE").click()
+        rows_of(page).first.get_by_role("button", name="MERGE").click()
         expect(page.get_by_role("region", name="The last plan")).to_contain_text("Merge")
         look(page, "the statements")
 
-        for created, command in enumerate(commands):
+        for created, command in enumerate(top):
             button(rows_of(page), command).click()
             expect(page.get_by_role("textbox", name="Query")).to_have_text(command)
             assert len(db.cypher("SHOW RANGE INDEXES")) == created
