@@ -29,6 +29,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.metrics import SearchMetrics
 from cluster_core.common.resources.memory import SMALL_BYTES
@@ -71,6 +72,8 @@ RELEASED_ROWS_MIN: Final = 1_000_000
 """Content may release this many rows, plus ten for each live one, before it is renewed. Each server
 allows it between one and two times that, at random, so that they do not all build at once.
 """
+OLD_COPY_MS: Final = 60_000
+"""An older copy is saved again after its load, or each restart would read the same change log."""
 CATCH_UP_EVERY_S: Final = 0.5
 _CHANGES_PER_TURN: Final = 1_000
 _ADD_US: Final = 50
@@ -532,6 +535,8 @@ class LocalIndex:
             point = await self._feed.now()
         if point.timestamp < rows.watermark or not turns.keys() <= point.applied.keys():
             return None
+        if point.timestamp > rows.watermark + first_of_ms(OLD_COPY_MS):
+            content.saved_revision = None
         if len(turns) < len(point.applied):  # the database was sharded before the restart
             self._resources.demand_sharding(False)
         if len(turns) < len(point.applied) or turns.keys() == self._resources.held():
