@@ -15,6 +15,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Annotated, Final
 
 import msgspec
@@ -157,7 +158,8 @@ class Pins:
         except RetryError as error:
             raise OutcomeUnknown(f"not every partition has the pin yet: {error.detail}") from None
         if table.pins[name].timestamp < kept_since:
-            await self.remove(name, deadline)
+            with suppress(NotFound):  # its lease may have ended meanwhile
+                await self.remove(name, deadline)
             raise collected(kept_since)
         return self._status(name, table.pins[name])
 

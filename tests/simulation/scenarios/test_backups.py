@@ -27,7 +27,7 @@ from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.backup import copier
 from cluster_core.jobs.backup.job_table import JOBS_MAX
-from cluster_core.jobs.backup.pins import PINS_MAX, Pin, PinTable
+from cluster_core.jobs.backup.pins import PINS_MAX, Pin, Pins, PinTable
 from cluster_core.storage import keys
 from tests.simulation.checks.backups import rows_of
 from tests.simulation.checks.watch import Watch
@@ -276,6 +276,24 @@ async def all_is_bounded(world: World) -> None:
 def test_backup_invariants_hold_in_simulation(live: Live, nodes: int) -> None:
     """The mutation tests run the other schedules, both with and without their mutants."""
     play(0, live, nodes=nodes, config=FORGETS_SOON)
+
+
+def test_a_late_pin_whose_lease_ends_during_its_request_reports_the_collected_history(monkeypatch):
+    hold = Pins.hold
+
+    async def slow_hold(*arguments):
+        kept_since = await hold(*arguments)
+        await asyncio.sleep(3)
+        return kept_since
+
+    async def scenario(world):
+        await Archive(world).open()
+        await asyncio.sleep(FORGOTTEN_S)
+        monkeypatch.setattr(Pins, "hold", slow_hold)
+        with pytest.raises(HistoryCollected):
+            await world.nodes[0].ask(lambda cluster: cluster.put_pin("late", 1, lease_s=1))
+
+    play(1, scenario, config=FORGETS_SOON)
 
 
 async def require_reported_failure(archive, detail):
