@@ -55,15 +55,31 @@ def selected(changed: Iterable[str]) -> list[str]:
 def _affected(path: str) -> tuple[str, ...]:
     if path.endswith(".md"):
         return ()
-    if path.startswith("tests/") and path.rpartition("/")[2].startswith("test_"):
-        return (path, *_importers(path))
-    return next((tests for it, tests in AFFECTED.items() if path.startswith(it)), (EVERYTHING,))
+    if path.startswith("tests/") and _is_test(path):
+        return tuple(_with_importers(path))
+    tests = next((tests for it, tests in AFFECTED.items() if path.startswith(it)), (EVERYTHING,))
+    if path.startswith("app/"):
+        return (*tests, *_mentioning("kotoba_server", "tests/cluster_core/**/test_*.py"))
+    return tests
 
 
-def _importers(path: str) -> list[str]:
-    module = path.removesuffix(".py").replace("/", ".")
-    users = _git("grep", "--untracked", "--files-with-matches", "--fixed-strings", module, "tests")
-    return [it if it.rpartition("/")[2].startswith("test_") else EVERYTHING for it in users]
+def _is_test(path: str) -> bool:
+    return path.rpartition("/")[2].startswith("test_")
+
+
+def _with_importers(path: str) -> list[str]:
+    """Return a test file and those that import it, directly or not."""
+    found = [path]
+    for file in found:  # it grows meanwhile
+        if not _is_test(file):
+            return [EVERYTHING]
+        module = file.removesuffix(".py").replace("/", ".")
+        found += [it for it in _mentioning(module, "tests") if it not in found]
+    return found
+
+
+def _mentioning(text: str, paths: str) -> list[str]:
+    return _git("grep", "--untracked", "--files-with-matches", "--fixed-strings", text, "--", paths)
 
 
 def _git(*arguments: str) -> list[str]:

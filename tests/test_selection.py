@@ -33,3 +33,13 @@ def test_a_test_file_selects_itself_and_those_that_import_it():
     paths = set(selected([f"{folder}/test_shared_values.py", f"{folder}/test_deleted_since.py"]))
     assert {f"{folder}/test_shared_values.py", f"{folder}/test_batched_writes.py"} <= paths
     assert f"{folder}/test_deleted_since.py" not in paths
+
+
+def test_a_test_file_selects_those_that_import_it_indirectly():
+    paths = selected(["tests/app/gateway/test_access.py"])
+    assert any(path.endswith("/test_large_parameters.py") for path in paths)
+
+
+def test_the_server_selects_the_tests_of_the_core_that_use_it():
+    paths = selected(["app/kotoba_server/cli/server.py"])
+    assert "tests/cluster_core/server/test_diagnostics.py" in paths
