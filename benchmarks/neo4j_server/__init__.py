@@ -119,7 +119,7 @@ def _java(release_min: int) -> str:
 
 
 def _class_path(version: str) -> str:
-    listing = _HERE.parents[1] / ".cache" / f"neo4j-{version}.classpath"
+    listing = _HERE.parents[1] / ".venv/cache" / f"neo4j-{version}.classpath"
     if listing.exists() and all(Path(j).is_file() for j in listing.read_text().split(os.pathsep)):
         return listing.read_text()
     if shutil.which("mvn") is None:

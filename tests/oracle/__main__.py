@@ -25,7 +25,9 @@ def main(arguments: list[str] | None = None) -> int:
     option("--corpus", nargs="+", choices=CORPORA, help="default: all that the version knows")
     option("--only", default="", metavar="TEXT", help="run only the drawn cases that contain this")
     option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
-    option("--cache", type=Path, default=ROOT / ".cache/oracle", help="folder of Neo4j's answers")
+    option(
+        "--cache", type=Path, default=ROOT / ".venv/cache/oracle", help="folder of Neo4j's answers"
+    )
     option("--samples", type=int, default=2, help="statements shown for each kind of difference")
     options = parser.parse_args(arguments)
 

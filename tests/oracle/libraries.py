@@ -31,7 +31,7 @@ from tests.oracle.runs import kotoba_url
 
 __all__ = ["cases"]
 
-_CAPTURES: Final = ROOT / ".cache/oracle/libraries"
+_CAPTURES: Final = ROOT / ".venv/cache/oracle/libraries"
 _RUN: Final = b"\xb3\x10"
 _LEFT_OUT: Final = re.compile(r"(?i)\b(apoc|gds|dbms)\.|\b(CREATE|SHOW) (DATABASE|PROCEDURE)")
 _CONSTANTS: Final = {
