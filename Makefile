@@ -74,7 +74,7 @@ help:
 	@echo "make docs             build the manual as a site with search, in site/"
 	@echo "make reference        regenerate the command-line and configuration references"
 	@echo "make screenshots      retake the screenshots in README.md and docs/"
-	@echo "make release          build the wheel, the Helm chart and the manual in dist/, and try the wheel"
+	@echo "make release          build the wheel, the Helm chart and the manual in dist/, and try the wheel; needs helm"
 	@echo "make clean            remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
