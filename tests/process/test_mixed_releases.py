@@ -31,9 +31,9 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PREVIOUS = "eb5939c"
-PREVIOUS_REPORTS = "0.5.0"
-PREVIOUS_CLUSTER_VERSION = 10
+PREVIOUS = "87a07ad"
+PREVIOUS_REPORTS = "0.6.0"
+PREVIOUS_CLUSTER_VERSION = 11
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -208,10 +208,13 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
             await asyncio.to_thread(cluster.stop, "node1")
             cluster.nodes["node1"].command = previous["node1"]
             cluster.start("node1")
-            assert await asyncio.to_thread(cluster.nodes["node1"].process.wait, PATIENCE_S) != 0
-    refusal = cluster.nodes["node1"].log_tail()
-    assert f"the data folder has format {FORMAT_VERSION}" in refusal
-    assert f"start {VERSION} or a later version" in refusal
+            if SPOKEN.newest == PREVIOUS_CLUSTER_VERSION:  # the format is still the same
+                await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+            else:
+                assert await asyncio.to_thread(cluster.nodes["node1"].process.wait, PATIENCE_S) != 0
+                refusal = cluster.nodes["node1"].log_tail()
+                assert f"the data folder has format {FORMAT_VERSION}" in refusal
+                assert f"start {VERSION} or a later version" in refusal
     recorder.verdict()
     assert_clean_logs(cluster)
 
