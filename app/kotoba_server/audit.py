@@ -3,7 +3,10 @@
 Each line has the time, the user or API key id if known, the client address from the ASGI scope, the
 route and the outcome. Keys, passwords and bodies are never logged, nor is the name of a failed
 login, which may be a misplaced password. Client text is escaped, so that a client cannot forge a
-line. The log is rate-limited: a flood yields a few lines, then one that counts the rest.
+line.
+
+Every request that may have changed something has a line of its own. Refusals and reads are
+rate-limited: a flood of them yields a few lines, then one that counts the rest.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import Final
 
 from starlette.types import Scope
 
-from cluster_core.common.security.principals import USER_PREFIX
+from cluster_core.common.security.principals import USER_PREFIX, Principal
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 from kotoba_server.request_ids import request_id_of
 
@@ -24,25 +27,28 @@ __all__ = ["AUDIT_LOG", "AuditLog"]
 AUDIT_LOG: Final = "kotoba.audit"
 
 LINES_MAX: Final = 20
-"""Maximum lines of one kind per :data:`WINDOW_S`."""
+"""Maximum lines of one rate-limited kind per :data:`WINDOW_S`."""
 WINDOW_S: Final = 10.0
 FOLLOWERS_WINDOW_S: Final = 60.0
 """A standby polls several times a second; its lines must not crowd out those of operators."""
 TEXT_CHARACTERS_MAX: Final = 200
+"""Longer texts are cut, except those of an admin's change."""
+
+_ADMINISTRATION: Final = "administration"
 
 _log: Final = logging.getLogger(AUDIT_LOG)
 _log.setLevel(logging.INFO)  # regardless of --log-level
 
 
 class AuditLog:
-    """Writes audit lines, with a rate limit for each kind. ``scope`` is the ASGI request scope."""
+    """Writes audit lines. ``scope`` is the ASGI request scope."""
 
     def __init__(self) -> None:
         self._refusals = _RateLimitedLog("refused")
-        self._acts = _RateLimitedLog("administration")
-        self._acts_of_others = _RateLimitedLog("administration")
-        """Any user may change its password, and must not crowd out the lines of admins."""
-        self._followers = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
+        self._reads = _RateLimitedLog(_ADMINISTRATION)
+        self._reads_of_others = _RateLimitedLog(_ADMINISTRATION)
+        """Other users must not crowd out the lines of admins."""
+        self._polls = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
     def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
         """Log a refused request; ``outcome`` is its error code."""
@@ -52,19 +58,24 @@ class AuditLog:
         self,
         scope: Scope,
         status: int,
-        key_id: str,
+        identity: Principal,
         statement: str = "",
         *,
         names: str = "",
-        is_admin: bool = True,
+        is_change: bool,
     ) -> None:
         """Log an administrative request and its response ``status``.
 
         ``names`` has the users, roles and databases that neither path nor statement shows.
+        ``is_change`` is false only if the request is known to have changed nothing.
         """
-        acts = self._acts if is_admin else self._acts_of_others
-        lines = self._followers if scope["path"] == FOLLOWERS_PATH else acts
-        lines.write(scope, str(status), key_id, statement, names)
+        line = (scope, str(status), identity.id, statement, names)
+        if is_change:
+            _log.info(_ADMINISTRATION, extra=_fields(*line, is_whole=identity.is_admin))
+        elif scope["path"] == FOLLOWERS_PATH:
+            self._polls.write(*line)
+        else:
+            (self._reads if identity.is_admin else self._reads_of_others).write(*line)
 
 
 class _RateLimitedLog:
@@ -87,25 +98,7 @@ class _RateLimitedLog:
         if not self._lines:
             asyncio.get_running_loop().call_later(self._window_s or WINDOW_S, self._end_window)
         self._lines += 1
-        client = scope.get("client") or ("unknown", 0)
-        is_user = key_id.startswith(USER_PREFIX)
-        fields = {
-            "outcome": outcome,
-            **(
-                {"user": key_id.removeprefix(USER_PREFIX)}
-                if is_user
-                else {"key_id": key_id or None}
-            ),
-            "client": f"{client[0]}:{client[1]}",
-            "method": _escaped(scope.get("method", "WEBSOCKET")),
-            "path": _escaped(scope.get("given_path") or scope["path"]),
-            "request_id": request_id_of(scope).decode(),
-        }
-        if statement:
-            fields["statement"] = _escaped(statement)
-        if names:
-            fields["names"] = _escaped(names)
-        _log.info(self._event, extra=fields)
+        _log.info(self._event, extra=_fields(scope, outcome, key_id, statement, names))
 
     def _end_window(self) -> None:
         if self._left_out:
@@ -115,6 +108,26 @@ class _RateLimitedLog:
         self._left_out.clear()
 
 
-def _escaped(text: str) -> str:
-    """Truncate client text and escape it to one line of ASCII."""
-    return text[:TEXT_CHARACTERS_MAX].encode("unicode_escape").decode("ascii")
+def _fields(
+    scope: Scope, outcome: str, key_id: str, statement: str, names: str, *, is_whole: bool = False
+) -> dict[str, str | None]:
+    def escaped(text: str) -> str:
+        """Escape client text to one line of ASCII."""
+        shown = text if is_whole else text[:TEXT_CHARACTERS_MAX]
+        return shown.encode("unicode_escape").decode("ascii")
+
+    client = scope.get("client") or ("unknown", 0)
+    is_user = key_id.startswith(USER_PREFIX)
+    fields = {
+        "outcome": outcome,
+        **({"user": key_id.removeprefix(USER_PREFIX)} if is_user else {"key_id": key_id or None}),
+        "client": f"{client[0]}:{client[1]}",
+        "method": escaped(scope.get("method", "WEBSOCKET")),
+        "path": escaped(scope.get("given_path") or scope["path"]),
+        "request_id": request_id_of(scope).decode(),
+    }
+    if statement:
+        fields["statement"] = escaped(statement)
+    if names:
+        fields["names"] = escaped(names)
+    return fields

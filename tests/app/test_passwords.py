@@ -77,7 +77,45 @@ async def test_a_user_cannot_crowd_an_admin_out_of_the_audit_log(caplog, monkeyp
         for _ in range(3):
             assert (await http.post("/v1/cypher", json=own)).status_code == 200
         await http.post("/v1/cypher", json={"statement": "CREATE ROLE a"}, auth=("", KEY))
+        await http.get("/v1/keys", auth=("", KEY))
     assert "CREATE ROLE a" in [vars(record).get("statement") for record in caplog.records]
+    assert "/v1/keys" in [vars(record).get("path") for record in caplog.records]
+
+
+async def test_no_change_is_left_out_of_the_audit_log(caplog, monkeypatch):
+    def audited():
+        lines = [vars(record) for record in caplog.records if record.msg == "administration"]
+        caplog.clear()
+        return [(line["outcome"], line.get("statement", line["path"])) for line in lines]
+
+    async def run(statement, auth=("", KEY), path="/v1/cypher"):
+        await http.post(path, json={"statement": statement}, auth=auth)
+        return audited()
+
+    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 1)
+    monkeypatch.setattr("kotoba_server.audit.WINDOW_S", 3_600)
+    own = "ALTER CURRENT USER SET PASSWORD FROM '{}' TO 'another password'"
+    async with as_ada("architect") as (cluster, http):
+        await run("SHOW USERS")
+        await run(f"EXPLAIN {own}", ADA)
+        assert await run("SHOW USERS") == await run(own.format("wrong"), ADA) == []
+
+        assert await run("CREATE ROLE a") == [("200", "CREATE ROLE a")]
+        long = f"GRANT ROLE {'a, ' * 100}reader TO ada"
+        assert await run(long, path="/db/system/query/v2") == [("200", long)]
+        assert await run("// set password later\nCREATE USER b SET PASSWORD 'a secret'") == [
+            ("200", "CREATE USER b SET PASSWORD ******")
+        ]
+        async with driver_of(cluster, ("", KEY)) as driver:
+            await driver.execute_query("DROP ROLE a")
+        assert audited() == [("200", "DROP ROLE a")]
+        await http.post("/v1/keys", json={"name": "shop", "role": "reader"}, auth=("", KEY))
+        assert audited() == [("201", "/v1/keys")]
+        for schema in "CREATE INDEX FOR (n:A) ON (n.a)", "CALL apoc.schema.assert({}, {})":
+            assert await run(schema, ADA) == [("200", "/v1/cypher")]
+        assert await run(own.format(ADA[1]), ADA) == [
+            ("200", "ALTER CURRENT USER SET PASSWORD ******")
+        ]
 
 
 async def test_basic_credentials_are_refused_from_a_page_on_another_port():

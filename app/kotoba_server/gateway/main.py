@@ -390,6 +390,7 @@ class Gateway:
                     await serve(scope, receive, send)
         finally:
             self._in_flight -= 1
+            self.access.audit.note_end(scope)
             self.access.leave(scope)
             release_body(scope)
 

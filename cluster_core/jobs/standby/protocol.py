@@ -48,6 +48,7 @@ __all__ = [
     "PrimaryLink",
     "PrimaryResponse",
     "StandbyRequest",
+    "change_in",
     "decode_asked",
     "encode",
 ]
@@ -199,6 +200,15 @@ def _implied_level(body: bytes) -> int:
     count = len(msgspec.msgpack.decode(body, type=list[msgspec.Raw]))
     has_accounts = "accounts" in PrimaryResponse.__struct_fields__[:count]
     return levels.ADMINISTRATION if has_accounts else levels.SINGLE_DATABASE
+
+
+def change_in(body: bytes) -> str:
+    """Return the kind of a request that changes the primary, or "" if it is a poll or malformed."""
+    try:
+        what = decode_asked(body).what
+    except InvalidRequest:
+        return ""
+    return "" if what in ("copy", "window", "databases") else what
 
 
 def decode_asked(body: bytes) -> StandbyRequest:

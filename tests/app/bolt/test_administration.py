@@ -123,10 +123,7 @@ async def test_a_transaction_cannot_commit_after_its_grant_was_revoked(admin, co
     assert await rows(admin, "MATCH (n:Late) RETURN n") == []
 
 
-async def test_commands_work_over_http_and_are_audited_without_passwords(
-    server, caplog, monkeypatch
-):
-    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 10_000)
+async def test_commands_work_over_http_and_are_audited_without_passwords(server, caplog):
     async with httpx.AsyncClient(base_url=f"http://{server[1]}") as http:
 
         async def post(statement, auth=None, **headers):

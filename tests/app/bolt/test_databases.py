@@ -213,10 +213,7 @@ async def test_an_empty_name_means_the_home_database(server, scheme):
                 assert await (await session.run(NAMES)).value() == ["shop"]
 
 
-async def test_the_audit_log_has_names_from_parameters_and_bodies(
-    server, admin, caplog, monkeypatch
-):
-    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 10_000)
+async def test_the_audit_log_has_names_from_parameters_and_bodies(server, admin, caplog):
     for statement in (
         "CREATE USER $u SET PASSWORD $p",
         "GRANT ROLE $r TO $u",

@@ -585,6 +585,15 @@ async def test_late_refusals_and_those_on_a_socket_are_audited_too(
     ]
 
 
+async def test_a_change_without_a_response_is_audited(gateway, caplog, monkeypatch):
+    async def disconnected(scope, receive, send):
+        pass
+
+    monkeypatch.setattr(gateway, "_serve", disconnected)
+    await gateway(http_scope("DELETE", "/v1/keys/1", headers=header("admin")), None, None)
+    assert [(line["outcome"], line["path"]) for line in lines(caplog)] == [("504", "/v1/keys/1")]
+
+
 async def test_audit_log_lines_cannot_be_injected(
     gateway: Gateway, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -7,6 +7,7 @@ import logging
 import httpx
 import pytest
 
+from cluster_core.jobs.standby.protocol import StandbyRequest, encode
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway.schemas.standby import Follow
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
@@ -47,3 +48,11 @@ async def test_standby_polls_are_size_limited_and_do_not_flood_the_audit_log(
     large = await client.post(FOLLOWERS_PATH, content=bytes(20_000), headers=headers)
     assert large.status_code == 413
     assert (await client.post(FOLLOWERS_PATH, json={})).status_code == 415
+
+
+async def test_each_step_of_a_switchover_is_audited_among_the_polls(client, caplog):
+    for what in "window", "begin", "copy", "fence", "databases", "hand_over", "give_way", "end":
+        request = encode(StandbyRequest(what, "0" * 32, 1, ""))
+        await client.post(FOLLOWERS_PATH, content=request, headers={"content-type": QUESTION_TYPE})
+    steps = [vars(record).get("names") for record in caplog.records if record.name == AUDIT_LOG]
+    assert steps == [None, "begin", "fence", "hand_over", "give_way", "end"]

@@ -15,7 +15,6 @@ from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import Principal, Privilege
-from cluster_core.common.security.redaction import redacted
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
@@ -129,14 +128,16 @@ class Access:
         except Forbidden as error:
             self.audit.note_refusal(scope, error)
             raise
-        if statement.program.access != "read":
+        if writes := statement.program.access != "read":
             note_write(scope)
         used_by(scope).update((name, database) for name in needs.privileges if name != "admin")
         if needs.command:
             given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)
             names = ", ".join(f"${name}={value}" for name, value in given if isinstance(value, str))
-            return self.audit.statement(scope, redacted(statement.text), names)
-        return _UNAUDITED if _AUDITED.isdisjoint(needs.privileges) else self.audit.statement(scope)
+            return self.audit.statement(scope, statement.text, names, writes=writes)
+        if _AUDITED.isdisjoint(needs.privileges):
+            return _UNAUDITED
+        return self.audit.statement(scope, writes=writes)
 
     def leave(self, scope: Scope) -> None:
         """Release the read slot of a finished request or transaction."""

@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from starlette.types import Message, Scope, Send
 
 from cluster_core.common.security.principals import Principal
+from cluster_core.common.security.redaction import redacted
 from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.authentication import VISITOR, PasswordUnchecked, identity_of
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized
+from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 
 __all__ = ["Auditor"]
+
+_LEADING_COMMENTS: Final = re.compile(r"\A(?:\s+|//[^\n]*|/\*.*?\*/)*+", re.DOTALL)
+"""Redaction would take the whole command after a comment such as "set password"."""
 
 
 class Auditor:
@@ -40,24 +47,37 @@ class Auditor:
             self._log.refused(scope, error.code, identity.id)
 
     def audited(self, scope: Scope, send: Send) -> Send:
-        """Wrap ``send`` to record the response status if the route requires an admin."""
+        """Wrap ``send`` to record the response status if the route requires an admin.
+
+        Call :meth:`note_end` when the request ends.
+        """
         state = scope["state"]
         if state["need"].role != "admin":
             return send
+        state["awaits_audit"] = True
 
         async def send_and_note(message: Message) -> None:
             if message["type"] == "http.response.start":
-                identity, status = identity_of(scope), message["status"]
-                names = state.get("audited_name", "")
-                self._log.administered(
-                    scope, status, identity.id, names=names, is_admin=identity.is_admin
-                )
+                self.note_end(scope, message["status"])
             await send(message)
 
         return send_and_note
 
+    def note_end(self, scope: Scope, status: int = OutcomeUnknown.status) -> None:
+        """Record an audited request once. One that got no response may still have taken effect."""
+        state = scope["state"]
+        if state.pop("awaits_audit", False):
+            names = state.get("audited_name", "")
+            is_poll = scope["path"] == FOLLOWERS_PATH and not names
+            is_change = scope["method"] not in ("GET", "HEAD") and not is_poll
+            self._log.administered(
+                scope, status, identity_of(scope), names=names, is_change=is_change
+            )
+
     @contextmanager
-    def statement(self, scope: Scope, redacted: str = "", names: str = "") -> Iterator[None]:
+    def statement(
+        self, scope: Scope, command: str = "", names: str = "", *, writes: bool
+    ) -> Iterator[None]:
         """Record the outcome of a Cypher statement, and the text of an administration command."""
         identity = identity_of(scope)
         status = OutcomeUnknown.status
@@ -68,6 +88,9 @@ class Auditor:
             status = error.status
             raise
         finally:
+            # Any user can fail to change its password, and must not flood the log that way.
+            is_harmless = bool(command) and not identity.is_admin and 400 <= status < 500
+            text = redacted(_LEADING_COMMENTS.sub("", command))
             self._log.administered(
-                scope, status, identity.id, redacted, names=names, is_admin=identity.is_admin
+                scope, status, identity, text, names=names, is_change=writes and not is_harmless
             )
