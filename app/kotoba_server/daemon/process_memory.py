@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import ctypes
-import mmap
 import os
 import platform
 from pathlib import Path
 from typing import Final
+
+from cluster_core.common.resources.resident import STATM, resident_bytes
 
 __all__ = ["ProcessMemory", "limit_arenas"]
 
@@ -29,17 +30,12 @@ def limit_arenas() -> None:
 class ProcessMemory:
     """A ``Process`` of ``common/resources/memory.py``. It needs Linux, and glibc to trim."""
 
-    def __init__(self, statm: Path = Path("/proc/self/statm")) -> None:
+    def __init__(self, statm: Path = STATM) -> None:
         self._statm = statm
         self._malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
     def resident_bytes(self) -> int:
-        """Leave out mapped files, which the kernel can drop. Return 0 if the size is unknown."""
-        try:
-            resident, mapped = map(int, self._statm.read_bytes().split()[1:3])
-        except OSError:
-            return 0
-        return (resident - mapped) * mmap.PAGESIZE
+        return resident_bytes(self._statm)
 
     def trim(self) -> None:
         if self._malloc_trim is not None:

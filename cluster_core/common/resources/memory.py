@@ -7,6 +7,7 @@ therefore never asks for memory and is never refused. The rest is held in reserv
 - *Work* (a request, statement or transaction) reserves as it grows, and is refused if the caches
   cannot make room. It waits only while it holds nothing, so no two wait for each other.
 - Search indexes and named graphs take memory from caches as work does, but keep it.
+- A worker process borrows what is free for one task, and is held to that (``common/workers/``).
 
 Caches and large work leave a margin free, so that they cannot crowd out small work.
 
@@ -24,8 +25,8 @@ import asyncio
 import logging
 import weakref
 from collections import Counter
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from math import inf
 from typing import Final, Literal, NamedTuple, Protocol, get_args
 
@@ -62,6 +63,7 @@ _WorkShare = Literal[
     "results",
     "statements",
     "transactions",
+    "workers",
 ]
 Share = Literal["process", "store", _CacheShare, _WorkShare]
 
@@ -80,7 +82,8 @@ _TRIM_INTERVAL_S: Final = 0.5
 _WARNING_INTERVAL_S: Final = 60.0
 _UNLIMITED: Final = 1 << 62
 _INTERPRETER_BYTES: Final = 192 << 20
-"""Python and its libraries, with the small caches of log entries, plans and responses."""
+"""Python and its libraries, with the small caches of log entries, plans and responses, and the
+fixed allowances of worker processes."""
 _SLACK_BYTES_MAX: Final = 1 << 30
 _UNBUDGETED_CACHE_BYTES: Final = 128 << 20
 _WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
@@ -184,6 +187,8 @@ class MemoryBudget:
         """The rest of the capacity. It is negative while small work uses the margin."""
         self.process: Process | None = None
         """Set only by a program that runs nothing but this server."""
+        self.worker_turn: Final = asyncio.Lock()
+        """Held by the task that may borrow memory for a worker process."""
         self._next_trim = 0.0
         self._caches: weakref.WeakSet[Reservation] = weakref.WeakSet()
         self._large: weakref.WeakSet[Reservation] = weakref.WeakSet()
@@ -243,6 +248,56 @@ class MemoryBudget:
                 return
             await asyncio.sleep(_POLL_S)
         self.make_room(probe, size_bytes)
+
+    @asynccontextmanager
+    async def lending(self, least_bytes: int, wanted_bytes: int) -> AsyncIterator[int]:
+        """Reserve up to ``wanted_bytes`` for a worker process, and yield the size.
+
+        Waits for ``least_bytes`` like :meth:`admit`. What the fixed shares are measured not to use
+        is lent first, so that the capacity stays free for requests.
+        """
+        loan, unused = self.reserve("workers"), Reservation(self, "process")
+        for _ in range(round(PATIENCE_S / _POLL_S)):
+            if (size_bytes := self._free_for_loan(wanted_bytes)) >= least_bytes:
+                break
+            task = _current_task()
+            others = (work for work in self._transient_work() if work.task != task)
+            if size_bytes + _holdings(others).total() < least_bytes:
+                raise self._too_large("workers", size_bytes)
+            await asyncio.sleep(_POLL_S)
+        if size_bytes < least_bytes or self._is_restrained(loan, size_bytes):
+            raise self.refusal("workers")
+        unused.record(-min(size_bytes, self._unused_fixed_bytes(self._headroom_bytes())))
+        loan.record(size_bytes)
+        try:
+            yield size_bytes
+        finally:
+            loan.release()
+            unused.release()
+
+    def _free_for_loan(self, wanted_bytes: int) -> int:
+        """Shrink the caches until ``wanted_bytes`` can be lent. Return how many of them can."""
+        if (missing := wanted_bytes - self._lendable_bytes()) > 0:
+            self._shrink_caches(missing)
+            if self.process is not None:
+                self.process.trim()
+        return min(wanted_bytes, self._lendable_bytes())
+
+    def _lendable_bytes(self) -> int:
+        if (headroom := self._headroom_bytes()) is None:
+            return self.free_bytes
+        return min(headroom, self.free_bytes + self._unused_fixed_bytes(headroom))
+
+    def _headroom_bytes(self) -> int | None:
+        """Return what the process and half the slack leave of the total, if that is known."""
+        resident = self.process.resident_bytes() if self.process else 0
+        if not resident or self.total_bytes is None:
+            return None
+        return self.total_bytes - self._slack_bytes // 2 - resident
+
+    def _unused_fixed_bytes(self, headroom_bytes: int | None) -> int:
+        """Return the headroom that would be left if work took all that it may."""
+        return max(0, (headroom_bytes or 0) - self.capacity_bytes - self._margin_bytes)
 
     def make_room(self, reservation: Reservation, size_bytes: int) -> None:
         """Shrink caches until ``reservation`` can grow to ``size_bytes``, or refuse that."""
@@ -331,7 +386,7 @@ class MemoryBudget:
         others = self._others(reservation)
         own = [other for other in others if task is not None and other.task == task]
         if size_bytes + sum(other.size_bytes for other in own) > self.attainable_bytes:
-            raise self._too_large(reservation.share)
+            raise self._too_large(reservation.share, self.attainable_bytes)
         excess = self._excess_bytes(more, size_bytes + sum(other.size_bytes for other in others))
         required = wanted = max(missing, excess)
         if len(own) == len(others):  # waiting for other work would not help this request
@@ -349,7 +404,8 @@ class MemoryBudget:
         """
         if self.process is None or self.total_bytes is None:
             return -_UNLIMITED
-        limit, resident = self.total_bytes - self._slack_bytes, self.process.resident_bytes()
+        limit = self.total_bytes - self._slack_bytes - self.used_bytes["workers"]
+        resident = self.process.resident_bytes()
         if resident + work_bytes > limit:
             now = asyncio.get_running_loop().time()
             if now >= self._next_trim or more_bytes > self._slack_bytes // 8:
@@ -376,10 +432,10 @@ class MemoryBudget:
                     self._warn(cache.share, f"The {_words(cache.share)} gave up memory ({SETTING})")
         return freed
 
-    def _too_large(self, share: Share) -> TooLarge:
+    def _too_large(self, share: Share, attainable_bytes: int) -> TooLarge:
         assert self.total_bytes is not None
         detail = (
-            f"The request needs more than the {max(0, self.attainable_bytes) >> 20:,} MiB that "
+            f"The request needs more than the {max(0, attainable_bytes) >> 20:,} MiB that "
             f"this server's memory has left for {_words(share)} when nothing else runs"
         )
         self._refuse(share, f"{detail} ({SETTING})")

@@ -8,10 +8,17 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any, NamedTuple, TypeAlias
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.regex.programs import Program, program_of
-from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.sizes import (
+    INNER_BYTES,
+    ITEM_BYTES,
+    bounded,
+    limiting_values,
+    require_room,
+)
 
-__all__ = ["Job", "Template", "groups", "match", "replace", "split"]
+__all__ = ["Job", "JobTask", "Template", "groups", "match", "replace", "split"]
 
 Template: TypeAlias = tuple[str | int, ...]
 """The literal parts of a replacement, and the numbers of the groups that it names."""
@@ -32,6 +39,22 @@ class Job(NamedTuple):
     def run(self, program: Program, end_s: float) -> Any:
         """Raises TooLarge for a large result, or TimeoutError at the thread time ``end_s``."""
         return self.operation(program, self.text, end_s, *self.arguments)
+
+
+class JobTask(NamedTuple):
+    """A job as the task of a worker process, with the limits on its result."""
+
+    job: Job
+    limits: LimitConfig
+
+    def prepare(self) -> Callable[[float], object]:
+        program = self.job.program()
+
+        def run(end_s: float) -> object:
+            with limiting_values(self.limits):
+                return self.job.run(program, end_s)
+
+        return run
 
 
 def match(program: Program, text: str, end_s: float) -> bool:

@@ -2,26 +2,30 @@
 
 A job gets a slice of a few milliseconds on the event loop, which is enough for nearly all.
 Otherwise it raises :class:`SlowMatch`. The statement then waits for a worker process
-(``worker.py``), and evaluates the expression again with the result at hand.
+(``common/workers/``), and evaluates the expression again with the result at hand. On a thread, the
+``regex`` library's timeout would count the CPU time of the whole server, and fail a harmless match.
 
-The workers form a feedback queue of two levels. The first gives each job a tenth of a second. Only
-what needs more, or may backtrack in a long text, waits for the second, which has the full time
-limit.
+The workers form a feedback queue of two levels. The first gives each job a tenth of a second and a
+little memory. Only what needs more, or may backtrack in a long text, waits for the second, which
+has the full time limit and draws on the server's memory budget.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from contextlib import suppress
+from functools import partial
+from sys import getsizeof
 from time import thread_time
 from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.scheduler import lose_priority
-from cluster_core.cypher.regex.jobs import Job
+from cluster_core.common.workers.allowances import within_budget
+from cluster_core.common.workers.worker import Worker
+from cluster_core.cypher.regex.jobs import Job, JobTask
 from cluster_core.cypher.regex.linear import Linear
-from cluster_core.cypher.regex.worker import Worker
-from cluster_core.cypher.regex.worker_process import MEMORY_BYTES_MAX
 from cluster_core.errors import Overloaded, TooLarge
 
 __all__ = ["Matcher", "SlowMatch"]
@@ -32,13 +36,14 @@ _CHARACTER_LIMIT_S: Final = 20e-6
 _QUICK_LIMIT_S: Final = 0.1
 _QUICK_LENGTH_MAX: Final = 1 << 17
 _BOUNDED_LIMIT_S: Final = 0.4
-"""For a linear search whose size bounds its time. It never waits behind the second worker."""
+"""For a linear search whose size bounds its time. It needs the second worker only for memory."""
 _UNPAUSED_SLICES_MAX: Final = 3
 """After so much matching without a pause, the further jobs of an expression get no slice."""
+_MEMORY_BYTES_MAX: Final = 1 << 30
 _JOB_WORK: Final = 10
 _HINT: Final = "avoid nested or leading repetition, or shorten the text"
-_QUICK_WORKER: Final = Worker()
-_SLOW_WORKER: Final = Worker()
+_QUICK_WORKER: Final = Worker("slow regular expressions")
+_SLOW_WORKER: Final = Worker("slow regular expressions")
 
 
 class SlowMatch(Exception):
@@ -71,25 +76,31 @@ class Matcher:
             return self.memo[job]
         return self._slice(job, charge) if self._has_threads else _inline(job, _limit_s(job))
 
-    async def finish(self, job: Job) -> Any:
-        """Run a job in a worker. Raises TooLarge, or Overloaded if the worker keeps failing."""
+    async def finish(self, job: Job, memory: MemoryBudget) -> Any:
+        """Run a job in a worker.
+
+        Raises TooLarge, or Overloaded if the worker keeps failing or other work holds the memory.
+        """
         lose_priority()
+        task = JobTask(job, self._limits)
         is_bounded = isinstance(program := job.program(), Linear) and program.is_short(job.text)
+        if is_bounded or len(job.text) <= _QUICK_LENGTH_MAX:
+            limit_s = _BOUNDED_LIMIT_S if is_bounded else _QUICK_LIMIT_S
+            try:
+                with suppress(TimeoutError, MemoryError):
+                    return await _QUICK_WORKER.run(task, limit_s)
+            except Overloaded:  # a program that embeds a server may be unable to start Python
+                if is_bounded:
+                    return _inline(job, limit_s)
+                raise
+        attempt = partial(_SLOW_WORKER.run, task, _limit_s(job))
         try:
-            if is_bounded or len(job.text) <= _QUICK_LENGTH_MAX:
-                with suppress(TimeoutError):
-                    limit_s = _BOUNDED_LIMIT_S if is_bounded else _QUICK_LIMIT_S
-                    return await _QUICK_WORKER.run(job, limit_s, self._limits)
-            return await _SLOW_WORKER.run(job, _limit_s(job), self._limits)
+            return await within_budget(memory, attempt, getsizeof(job.text), _MEMORY_BYTES_MAX)
         except TimeoutError:
             raise _too_slow(_limit_s(job)) from None
         except MemoryError:
-            message = f"this regular expression needs more than {MEMORY_BYTES_MAX >> 20} MiB"
-            raise TooLarge(f"{message} for one string: {_HINT}", limit=MEMORY_BYTES_MAX) from None
-        except Overloaded:  # a program that embeds a server may be unable to start Python
-            if is_bounded:
-                return _inline(job, _BOUNDED_LIMIT_S)
-            raise
+            message = f"this regular expression needs more than {_MEMORY_BYTES_MAX >> 20} MiB"
+            raise TooLarge(f"{message} for one string: {_HINT}", limit=_MEMORY_BYTES_MAX) from None
 
     def _slice(self, job: Job, charge: Callable[[int], None]) -> Any:
         program = job.program()

@@ -232,7 +232,8 @@ class ExecutionContext:
         try:
             while True:
                 if isinstance(missing, Job):
-                    result = memo[missing] = await self.matcher.finish(missing)
+                    result = await self.matcher.finish(missing, self.governor.memory)
+                    memo[missing] = result
                     held += (size := weight(missing.text) + weight(result))
                     self.take(kept=size)
                     await self.pause()

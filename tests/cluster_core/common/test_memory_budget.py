@@ -163,3 +163,43 @@ async def test_only_work_that_runs_alone_may_use_the_slack_and_not_all_of_it(bud
     with pytest.raises(Overloaded):
         held.resize(140 * MIB)
     assert budget.reserve("statements", MIB).size_bytes == MIB
+
+
+async def test_a_loan_takes_what_caches_can_give_and_is_returned(budget):
+    cache = Cache(budget, "column_cache", 500 * MIB).reservation
+    async with budget.lending(MIB, 100 * MIB) as size:
+        assert (size, cache.size_bytes) == (100 * MIB, 500 * MIB)
+    async with budget.lending(MIB, 2048 * MIB) as size:
+        assert (size, cache.size_bytes, budget.free_bytes) == (budget.capacity_bytes, 0, 0)
+    assert budget.free_bytes == budget.capacity_bytes
+
+
+async def test_a_loan_first_takes_what_the_fixed_shares_do_not_use():
+    budget = MemoryBudget(512 * MIB)
+    budget.process, before = Process(used=100 * MIB), dict(budget.used_bytes)
+    async with budget.lending(200 * MIB, 200 * MIB):
+        assert budget.free_bytes == budget.capacity_bytes < 200 * MIB
+        await of_another_request(budget, 100 * MIB)
+        budget.process.used = 200 * MIB
+        with pytest.raises(Overloaded):  # the worker counts as resident
+            await of_another_request(budget, 120 * MIB)
+    budget.process.used = 100 * MIB
+    async with budget.lending(MIB, 512 * MIB) as size:
+        assert 350 * MIB < size < 400 * MIB
+    assert budget.used_bytes == before
+
+
+async def test_a_loan_waits_for_other_work_only_if_that_can_help(budget, monkeypatch):
+    async def borrow(size):
+        async with budget.lending(size, size) as lent:
+            return lent
+
+    monkeypatch.setattr("cluster_core.common.resources.memory._POLL_S", 0.001)
+    monkeypatch.setattr("cluster_core.common.resources.memory.PATIENCE_S", 0.01)
+    held = await of_another_request(budget, 1000 * MIB)
+    with pytest.raises(TooLarge):
+        await borrow(budget.capacity_bytes + 1)
+    with pytest.raises(Overloaded):
+        await borrow(500 * MIB)
+    asyncio.get_running_loop().call_soon(held.release)
+    assert await borrow(500 * MIB) == 500 * MIB

@@ -9,17 +9,20 @@ import threading
 import venv
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.workers import worker
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FunctionContext
-from cluster_core.cypher.regex import jobs, matcher, matching, worker
+from cluster_core.cypher.regex import jobs, matcher, matching
 from cluster_core.cypher.regex.backtracking import Backtracker
-from cluster_core.cypher.regex.jobs import Job
+from cluster_core.cypher.regex.jobs import Job, JobTask
 from cluster_core.cypher.regex.linear import Linear
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
 from cluster_core.errors import OutcomeUnknown, Overloaded, TooLarge
@@ -31,6 +34,10 @@ from tests.cluster_core.single_node import single_node
 
 CONFIG = ClusterConfig(partition_count=1)
 EXPLODING = {"s": "a" * 100, "p": EXPLOSIVE}
+
+
+def task_of(pattern, text):
+    return JobTask(Job(jobs.match, pattern, text), LimitConfig())
 
 
 @pytest.fixture
@@ -93,7 +100,7 @@ async def test_a_statement_that_waits_for_the_worker_can_be_cancelled(no_slice, 
 
 
 async def test_the_worker_finds_what_the_event_loop_finds():
-    finish = Matcher(LimitConfig(), has_threads=True).finish
+    finish = partial(Matcher(LimitConfig(), has_threads=True).finish, memory=MemoryBudget())
     for pattern, accepted, others in CASES + LINEAR_CASES:
         for text in accepted + others:
             assert await finish(Job(jobs.match, pattern, text)) == (text in accepted)
@@ -203,12 +210,11 @@ async def test_a_worker_that_is_stopped_is_replaced(no_slice, monkeypatch):
 
 
 async def test_a_busy_worker_is_not_taken_for_a_hung_one(monkeypatch, caplog):
-    job = Job(jobs.match, EXPLODING["p"], EXPLODING["s"])
-    await matcher._SLOW_WORKER.run(Job(jobs.match, "(?=a)a", "a"), 1.0, LimitConfig())
+    await matcher._SLOW_WORKER.run(task_of("(?=a)a", "a"), 1.0)
     monkeypatch.setattr(worker, "_SILENCE_S", 0.02)
     monkeypatch.setattr(worker, "_SLOWDOWN_MAX", 0)
     with pytest.raises(TimeoutError):
-        await matcher._SLOW_WORKER.run(job, 0.1, LimitConfig())
+        await matcher._SLOW_WORKER.run(task_of(EXPLODING["p"], EXPLODING["s"]), 0.1)
     assert "has failed" not in caplog.text
 
 
@@ -223,7 +229,7 @@ async def endless(monkeypatch):
             loop.call_soon_threadsafe(started.set)
         return has_answered(process)
 
-    await matcher._SLOW_WORKER.run(Job(jobs.match, "a", "a"), 1.0, LimitConfig())
+    await matcher._SLOW_WORKER.run(task_of("a", "a"), 1.0)
     monkeypatch.setattr(matcher, "_BASE_LIMIT_S", 600)
     monkeypatch.setattr(matcher, "_QUICK_LIMIT_S", 0.02)
     monkeypatch.setattr(worker._Process, "_has_answered", signalling)
@@ -251,7 +257,7 @@ async def test_a_job_ends_at_the_timeout_of_its_statement(endless):
 
 async def test_a_search_that_never_reads_the_clock_is_killed(short_regex_limits):
     text = "".join(Random(0).choices("ab", k=1_000)) * 4_000
-    await matcher._SLOW_WORKER.run(Job(jobs.match, "a", "a"), 1.0, LimitConfig())
+    await matcher._SLOW_WORKER.run(task_of("a", "a"), 1.0)
     child = matcher._SLOW_WORKER._process.child
     async with single_node(CONFIG) as node:
         with pytest.raises(TooLarge, match="takes more than 25 ms"):
@@ -270,12 +276,16 @@ async def test_a_match_that_needs_too_much_memory_is_stopped():
 KILLED_SERVER = f"""
 import os, pickle, signal
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher.regex import jobs, worker
+from cluster_core.common.workers import worker
+from cluster_core.cypher.regex import jobs
+
+def request(pattern, text):
+    task = jobs.JobTask(jobs.Job(jobs.match, pattern, text), LimitConfig())
+    return worker.Request(task, 60, 1 << 30)
 
 process = worker._Process()
-process.exchange(worker.Request(jobs.Job(jobs.match, "a", "a"), 1, LimitConfig()))
-job = jobs.Job(jobs.match, {EXPLOSIVE!r}, "a" * 100)
-process._socket.sendall(pickle.dumps(worker.Request(job, 60, LimitConfig())))
+process.exchange(request("a", "a"))
+process._socket.sendall(pickle.dumps(request({EXPLOSIVE!r}, "a" * 100)))
 os.kill(os.getpid(), signal.SIGKILL)
 """
 

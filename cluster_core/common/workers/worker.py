@@ -1,10 +1,10 @@
-"""The server's side of a worker process, which runs the jobs that are too slow for the event loop.
+"""The server's side of a worker process, which runs tasks that are too slow for the event loop.
 
-A thread would not do: it cannot be killed. Also, the ``regex`` library's timeout counts the CPU
-time of all threads, so a busy server would starve a harmless match and then fail it.
+A thread would not do: it cannot be killed, and its memory cannot be limited.
 
-The process (``worker_process.py``) starts with the first job. It is killed if the statement of its
-job ends, or if it fails to answer in time. The next job starts another.
+The process (``worker_process.py``) starts with the first task. It is killed if its task is
+cancelled, if it fails to answer in time, or if it stays large after a task. The next task starts
+another.
 """
 
 from __future__ import annotations
@@ -24,16 +24,17 @@ from pathlib import Path
 from threading import Event
 from typing import Any, Final
 
-from cluster_core.common.config import LimitConfig
-from cluster_core.cypher.regex import worker_process
-from cluster_core.cypher.regex.jobs import Job
-from cluster_core.cypher.regex.worker_process import Request
+from cluster_core.common.workers import worker_process
+from cluster_core.common.workers.allowances import FIXED_BYTES
+from cluster_core.common.workers.worker_process import Request, Task
 from cluster_core.errors import Overloaded
 
 __all__ = ["Worker"]
 
-log = logging.getLogger("kotoba.cypher")
+log = logging.getLogger("kotoba.workers")
 
+_IDLE_BYTES_MAX: Final = FIXED_BYTES * 3 // 4
+"""A larger process would leave the next task too little of the fixed allowance."""
 _SILENCE_S: Final = 5.0
 _SLOWDOWN_MAX: Final = 3
 """The watchdog: a process counts as hung after this silence, plus so many times its CPU limit,
@@ -42,28 +43,32 @@ unless it is running or waits for a core. The kernel enforces that limit.
 
 
 class Worker:
-    """Runs one job at a time in a process. A thread waits for the answer."""
+    """Runs one task at a time in a process. A thread waits for the answer.
 
-    def __init__(self) -> None:
+    ``purpose`` completes "the process for …".
+    """
+
+    def __init__(self, purpose: str) -> None:
+        self._purpose = purpose
         self._reset()
         atexit.register(self.stop)
         os.register_at_fork(after_in_child=self._reset)
 
     def _reset(self) -> None:
         """A fork of a program that embeds a server has lost the thread, and must share no pipe."""
-        self._thread = ThreadPoolExecutor(1, "regex")
+        self._thread = ThreadPoolExecutor(1, "worker")
         self._process: _Process | None = None
         self._running: Event | None = None
         """The cancellation flag of the running call."""
 
-    async def run(self, job: Job, limit_s: float, limits: LimitConfig) -> Any:
-        """Return the result of ``job``, which gets ``limit_s`` of CPU time.
+    async def run(self, task: Task, limit_s: float, allowance_bytes: int = FIXED_BYTES) -> Any:
+        """Return the result of ``task``, which gets ``limit_s`` of CPU time.
 
-        Raises TimeoutError, MemoryError or TooLarge at a limit, and Overloaded if the process fails
-        twice. Cancellation ends the job at once.
+        Raises the task's KotobaError, TimeoutError or MemoryError at a limit, and Overloaded if
+        the process fails twice. Cancellation ends the task at once.
         """
         loop, cancelled = asyncio.get_running_loop(), Event()
-        request = Request(job, limit_s, limits)
+        request = Request(task, limit_s, allowance_bytes)
         try:
             outcome = await loop.run_in_executor(self._thread, self._call, request, cancelled)
         except asyncio.CancelledError:
@@ -86,12 +91,15 @@ class Worker:
             for _ in range(2):  # the process may have been killed or stopped since the last call
                 try:
                     process = self._process = self._process or _Process()
-                    return None if cancelled.is_set() else process.exchange(request)
+                    outcome = None if cancelled.is_set() else process.exchange(request)
+                    if process.resident_bytes > _IDLE_BYTES_MAX:
+                        self.stop()
+                    return outcome
                 except Exception as error:  # an unread response would answer the next call
                     if self.stop() == -signal.SIGPROF or cancelled.is_set():
                         return TimeoutError()
-                    log.warning("the process for slow regular expressions has failed: %s", error)
-            return Overloaded("the process that matches slow regular expressions has failed")
+                    log.warning("the process for %s has failed: %s", self._purpose, error)
+            return Overloaded(f"the process for {self._purpose} has failed")
         finally:
             self._running = None
 
@@ -100,6 +108,8 @@ class _Process:
     """A child, and a socket to it. Unlike a pipe, that can time out in both directions."""
 
     def __init__(self) -> None:
+        self.resident_bytes = 0
+        """Its size after the last task."""
         self._socket, theirs = socket.socketpair()
         with theirs:
             try:
@@ -117,7 +127,8 @@ class _Process:
             if not self._is_runnable():
                 raise TimeoutError("it does not answer")
         with self._socket.makefile("rb") as response:
-            return pickle.load(response)
+            outcome, self.resident_bytes = pickle.load(response), pickle.load(response)
+        return outcome
 
     def _has_answered(self) -> bool:
         try:
