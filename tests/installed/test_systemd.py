@@ -126,6 +126,8 @@ def test_the_service_is_upgraded(shell: Shell) -> None:
     issues, *commands, probe = typed_in(ROOT / "docs/operate/upgrades.md")
     shell.do_until(issues)
     for command in commands:
+        if "pip install" in command:
+            assert shown(shell, "ActiveState") == "inactive"
         do(shell, command)
     assert '"is_ready":true' in shell.do(probe)
     shell.do_until("kotoba status", "0 under-replicated, 0 moving")
