@@ -41,6 +41,26 @@ def test_a_dry_run_lists_unreadable_rows_and_escapes_control_characters(tmp_path
     assert "\x1b" not in result.stdout
 
 
+@pytest.mark.parametrize(
+    ("entry", "why"),
+    [
+        ({"home": {"city": "Ash"}}, "properties.home: an object must be"),
+        ({"grid": [[1]]}, "properties.grid.0: a list in a list"),
+        ({"born": {"/": {"date": "1984-13-01"}}}, "properties.born: invalid temporal value"),
+        ({"a\0": 1}, "contains a NUL character"),
+    ],
+)
+def test_a_dry_run_checks_names_and_values_but_no_limits(tmp_path, entry, why):
+    nodes = [{"id": 1, "k" * 5_000: 1}, {"id": 2, **entry}]
+    edges = [{"source": 1, "target": 1}, {"source": 1, "target": 1, **entry}]
+    (tmp_path / "g.json").write_text(json.dumps({"nodes": nodes, "edges": edges}))
+    result = run("import --dry-run --json --edges R=g.json")
+    assert result.exit_code == 3
+    files = json.loads(result.stdout)["files"]
+    assert [(file["rows"], file["unreadable"]) for file in files] == [(2, 1), (2, 1)]
+    assert all(why in file["first_failures"][0]["detail"] for file in files)
+
+
 def test_the_options_of_neo4j_admin_are_accepted(tmp_path):
     (tmp_path / "n.csv").write_text("id:ID;tags:string[]\n1;'a|b';extra\n")
     (tmp_path / "e.csv").write_text(":START_ID;:END_ID;note\n1;1; x \n")

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,11 +15,16 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from cluster_core.common.config import LimitConfig
+from cluster_core.errors import RequestError
+from cluster_core.graph.model.values import properties_from_json
+from cluster_core.graph.requests.operations import DIGEST_BYTES, CreateEdge, CreateNode
+from cluster_core.graph.requests.validation import check_operation
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.ledger import Ledger
 from kotoba_server.importer.model.columns import Column
 from kotoba_server.importer.model.headers import HEADER_OF, column_of
-from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow
+from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.derived import Derived, Input, chunks_of, file_of, title_of
 from kotoba_server.importer.planning.foreign_keys import foreign_keys
@@ -30,6 +35,16 @@ __all__ = ["dry_run", "print_detected", "print_hints"]
 _SHOWN: Final = 5
 _COLUMNS_SHOWN: Final = 12
 _CHUNK_ROWS: Final = 10_000
+_NO_LIMITS: Final = LimitConfig(
+    label_bytes_max=sys.maxsize,
+    label_count_max=sys.maxsize,
+    property_name_bytes_max=sys.maxsize,
+    property_count_max=sys.maxsize,
+    entity_items_max=sys.maxsize,
+    entity_bytes_max=sys.maxsize,
+)
+"""Limits are settings of the server, which a dry run does not contact."""
+_ANY_NODE: Final = bytes(DIGEST_BYTES)
 
 
 def print_detected(sources: Sequence[Source]) -> None:
@@ -87,6 +102,15 @@ class _Trial:
     first: list[NodeRow | EdgeRow] = field(default_factory=list)
     failures: list[BadRow] = field(default_factory=list)
 
+    def add(self, row: Row) -> None:
+        self.rows += 1
+        if isinstance(row, BadRow):
+            self.unreadable += 1
+            if len(self.failures) < _SHOWN:
+                self.failures.append(row)
+        elif len(self.first) < _SHOWN:
+            self.first.append(row)
+
 
 def dry_run(sources: Sequence[Source], keys: Sequence[str], *, as_json: bool) -> bool:
     """Read every row and report, without a server. Return whether all rows are readable."""
@@ -115,15 +139,25 @@ def _trial(input: Input) -> _Trial:
         Console(stderr=True).status("") as status,
     ):
         for chunk, _ in chunks:
-            for rows in chunk:
-                bad = [r for r in rows if isinstance(r, BadRow)] if isinstance(rows, list) else []
-                trial.rows += len(rows)
-                trial.unreadable += len(bad)
-                trial.failures += bad[: _SHOWN - len(trial.failures)]
-                if room := _SHOWN - len(trial.first):
-                    trial.first += islice((r for r in rows if not isinstance(r, BadRow)), room)
+            for row in chain.from_iterable(chunk):
+                trial.add(_checked(row))
             status.update(Text(_printable(f"{source.path.name}: {trial.rows:,} rows")))
     return trial
+
+
+def _checked(row: Row) -> Row:
+    """Validate a row's names and values as the server does."""
+    if isinstance(row, BadRow):
+        return row
+    try:
+        properties = properties_from_json(row.properties)
+        if isinstance(row, NodeRow):
+            check_operation(CreateNode(tuple(row.labels), properties), _NO_LIMITS)
+        else:
+            check_operation(CreateEdge(row.label, _ANY_NODE, _ANY_NODE, properties), _NO_LIMITS)
+    except RequestError as error:
+        return BadRow(row.line, error.detail)
+    return row
 
 
 def _document(trial: _Trial) -> dict[str, Any]:
