@@ -12,9 +12,9 @@ from kotoba_server.importer.model.headers import column_of
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["GraphRows"]
+__all__ = ["TYPE_PROPERTIES", "GraphRows"]
 
-_TYPE_PROPERTIES: Final = ("label", "type")
+TYPE_PROPERTIES: Final = ("label", "type")
 """The type of an edge that has none, unless the command gives one."""
 
 
@@ -53,7 +53,7 @@ class GraphRows:
         except BadValue as error:
             return BadRow(line, str(error))
         label = next(filter(None, (*more, label, *self._source.labels)), "")
-        for name in _TYPE_PROPERTIES:
+        for name in TYPE_PROPERTIES:
             if not label and isinstance(properties.get(name), str):
                 label = properties.pop(name)
         if not label:

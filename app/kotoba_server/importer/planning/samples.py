@@ -65,7 +65,9 @@ def field_names(source: Source) -> Iterator[str]:
         yield "id"
         # Only the choice of the id remains. A label lets untyped edges be read.
         ids = {key: f"{key}:ID" if is_id else key for key, is_id in declared_ids(source).items()}
-        unmapped = replace(source, columns=ids, labels=("_",))
+        # A mapping also keeps a node-link file's object `properties` from being unwrapped.
+        whole = {"properties": "properties"} if "properties" in source.columns else {}
+        unmapped = replace(source, columns=whole | ids, labels=("_",))
         with closing(Reading(unmapped)) as reading:
             for row in reading:
                 yield from () if isinstance(row, BadRow) else row.properties

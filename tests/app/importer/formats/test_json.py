@@ -111,6 +111,87 @@ def test_nodes_without_ids_are_named_by_position(saved):
     assert graph(path) == [("0", [], {"n": "a"}), ("0", "R", "0", {})]
 
 
+def test_the_values_of_a_graph_may_be_under_properties(saved):
+    nodes = [
+        {"id": 7, "labels": ["Town"], "properties": {"id": "ash", "labels": ["old"]}},
+        {"id": 8, "size": 2, "properties": {}},
+        {"id": 9, "size": 2, "properties": {"size": 3}},
+    ]
+    inner = {"source": "survey", "label": "A1", "type": "paved"}
+    edges = [{"source": 7, "target": 8, "type": "ROAD", "properties": inner}]
+    assert graph(saved(json.dumps({"nodes": nodes, "relationships": edges}))) == [
+        ("7", ["Town"], {"id": "ash", "labels": ["old"]}),
+        ("8", [], {"id": 8, "size": 2}),
+        "'size' has one value in properties, another beside",
+        ("7", "ROAD", "8", inner),
+    ]
+
+
+def test_edges_may_refer_to_a_key_under_properties_unless_that_is_mapped(saved):
+    nodes = [{"properties": {"key": 1}}, {"properties": {"key": 0}}]
+    path = saved(json.dumps({"nodes": nodes, "links": [{"from": 0, "to": 1, "type": "R"}]}))
+    assert "by 'key' or by position" in refusal(path)
+    assert graph(path, columns=["key=key:ID"])[0] == ("1", [], {"key": 1})
+    assert graph(path, columns=["properties=:IGNORE"])[0] == ("0", [], {})
+
+
+def test_nodes_may_be_called_vertices(saved):
+    path = saved('{"vertices": [{"id": "a"}], "edges": [{"source": "a", "target": "a", "km": 4}]}')
+    assert graph(None, f"R={path}") == [("a", [], {"id": "a"}), ("a", "R", "a", {"km": 4})]
+
+
+def test_vertices_without_edges_are_a_table(saved):
+    assert graph(saved('{"vertices": [{"n:int": "1"}], "edges": []}')) == [(None, [], {"n": 1})]
+
+
+def typed(kind, value):
+    return {"type": kind, "value": value}
+
+
+@pytest.mark.parametrize(
+    ("vertex", "edge", "labels"),
+    [
+        (
+            {"_id": 1, "_type": "vertex", "type": "song", "tags": ["a", "b"]},
+            {"_id": 7, "_type": "edge", "_outV": 1, "_inV": 2, "_label": "sung", "label": 0.5},
+            [],
+        ),
+        (
+            {
+                "_id": "1",
+                "_type": "vertex",
+                "type": typed("string", "song"),
+                "tags": typed("list", [typed("string", "a"), typed("string", "b")]),
+            },
+            {"_outV": "1", "_inV": "2", "_label": "sung", "label": typed("float", 0.5)},
+            [],
+        ),
+        (
+            {
+                "id": 1,
+                "label": "Work",
+                "type": "vertex",
+                "properties": {
+                    "type": [{"id": 0, "value": "song"}],
+                    "tags": [{"id": 1, "value": "a"}, {"id": 2, "value": "b"}],
+                },
+            },
+            {"label": "sung", "outV": 1, "inV": 2, "inVLabel": "B", "properties": {"label": 0.5}},
+            ["Work"],
+        ),
+    ],
+    ids=["TinkerPop 2", "extended", "TinkerPop 3"],
+)
+def test_graphson_is_a_graph(saved, vertex, edge, labels):
+    path = saved(json.dumps({"graph": {"vertices": [vertex, {}], "edges": [edge, {}]}}))
+    assert graph(None, f"OTHER={path}") == [
+        ("1", labels, {"type": "song", "tags": ["a", "b"]}),
+        "the vertex has no id",
+        ("1", "sung", "2", {"label": 0.5}),
+        "the edge needs outV, inV and a label",
+    ]
+
+
 HOME = {"crs": "wgs-84", "latitude": 52.5, "longitude": 13.4, "height": None}
 NODES = [
     {"type": "node", "id": "0", "labels": ["A"], "properties": {"at": "2020-01-02", "home": HOME}},

@@ -1,11 +1,12 @@
-"""JSON documents: an array of objects, alone or inside an object, or a graph in node-link form.
+"""JSON documents: an array of objects, alone or inside an object, or a graph.
 
 The file is first checked as a whole, so a truncated one is refused before anything is written.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
@@ -13,12 +14,13 @@ from typing import Final
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream, unpacked
+from kotoba_server.importer.formats.json.graphson import graphson_batches, is_graphson_edge
 from kotoba_server.importer.formats.json.json_stream import JsonStream
 from kotoba_server.importer.formats.json.node_link import find_id_key, node_link_batches
 from kotoba_server.importer.formats.signatures import head_of, is_cytoscape_list
 from kotoba_server.importer.model.content import Document, Documents, Graph
 from kotoba_server.importer.model.headers import declared_ids
-from kotoba_server.importer.model.sources import Kind, Source
+from kotoba_server.importer.model.sources import Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
 
@@ -40,11 +42,16 @@ class _Layout:
     is_flat: bool = True
 
     def graph(self) -> dict[str, _Keys] | None:
-        """Return the arrays of nodes and edges, if this is the node-link form."""
-        for *outer, name in self.arrays:
-            edges = [keys for one in _EDGE_KEYS if (keys := (*outer, one)) in self.arrays]
-            if name == "nodes" and len(edges) == 1:
-                return {"nodes": (*outer, name), "edges": edges[0]}
+        """Return the arrays of nodes and edges, if this is a graph.
+
+        If ``vertices`` or its edges are empty, the other array is an ordinary table.
+        """
+        filled = [keys for keys, has_any in self.arrays.items() if has_any]
+        for wanted, arrays in (("nodes", list(self.arrays)), ("vertices", filled)):
+            for *outer, name in arrays:
+                edges = [keys for key in _EDGE_KEYS if (keys := (*outer, key)) in arrays]
+                if name == wanted and len(edges) == 1:
+                    return {"nodes": (*outer, name), "edges": edges[0]}
         return None
 
 
@@ -59,11 +66,15 @@ def read(source: Source, raw: Stream) -> Documents | Graph:
         return Documents(stream.top_level_documents())
     if source.part is None and (graph := layout.graph()):
         documents = _documents(stream, graph[source.kind])
+        skipped = _skipped(layout, *graph.values())
+        if _is_graphson(source, graph):
+            return Graph(graphson_batches(source, documents), ["GraphSON", *skipped])
         declared = tuple(declared_ids(source).items())
-        key = _id_key(source.path, source.stamp, source.options.encoding, declared)
+        key = _id_key(
+            source.path, source.stamp, source.options.encoding, declared, tuple(source.columns)
+        )
         by = "" if key == "id" else f", with nodes named by {repr(key) if key else 'position'}"
-        notes = [f"node-link form{by}", *_skipped(layout, *graph.values())]
-        return Graph(node_link_batches(source, documents, key), notes)
+        return Graph(node_link_batches(source, documents, key), [f"node-link form{by}", *skipped])
     keys = _chosen(source, layout)
     return Documents(_documents(stream, keys), [f"array {_name(keys)!r}", *_skipped(layout, keys)])
 
@@ -98,18 +109,28 @@ def _layout(path: Path, _stamp: object, encoding: str | None) -> _Layout | None:
 
 @lru_cache(maxsize=64)
 def _id_key(
-    path: Path, stamp: object, encoding: str | None, declared: tuple[tuple[str, bool], ...]
+    path: Path,
+    stamp: object,
+    encoding: str | None,
+    declared: tuple[tuple[str, bool], ...],
+    mapped: tuple[str, ...],
 ) -> str | None:
     layout = _layout(path, stamp, encoding)
     assert layout is not None
     graph = layout.graph() or {}
+    return find_id_key(lambda kind: _array_in(path, encoding, graph[kind]), dict(declared), mapped)
 
-    def documents(kind: Kind) -> Iterator[Document]:
-        with path.open("rb") as raw:
-            stream = JsonStream(unpacked(raw, refuse_bombs=False), encoding)
-            yield from _documents(stream, graph[kind])
 
-    return find_id_key(documents, dict(declared))
+def _is_graphson(source: Source, graph: dict[str, _Keys]) -> bool:
+    if graph["nodes"][-1] != "vertices":
+        return False
+    with closing(_array_in(source.path, source.options.encoding, graph["edges"])) as edges:
+        return is_graphson_edge(next(edges).value)
+
+
+def _array_in(path: Path, encoding: str | None, keys: _Keys) -> Generator[Document, None, None]:
+    with path.open("rb") as raw:
+        yield from _documents(JsonStream(unpacked(raw, refuse_bombs=False), encoding), keys)
 
 
 def _survey(stream: JsonStream, outer: _Keys, layout: _Layout) -> None:

@@ -8,19 +8,19 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final
 
 import orjson
 
 from cluster_core.files.errors import Unreadable
-from kotoba_server.importer.formats.graph_rows import GraphRows
+from kotoba_server.importer.formats.graph_rows import TYPE_PROPERTIES, GraphRows
 from kotoba_server.importer.model.content import Batch, Document
 from kotoba_server.importer.model.rows import BadRow, Row
 from kotoba_server.importer.model.sources import Kind, Source
 
-__all__ = ["find_id_key", "node_link_batches"]
+__all__ = ["find_id_key", "name_of", "node_link_batches"]
 
 _END_KEYS: Final = (
     *(("source", "target"), ("from", "to"), ("Source", "Target"), ("From", "To")),
@@ -35,8 +35,12 @@ _ENDS_MAX: Final = 2_000
 """The distinct ends that are compared with the nodes."""
 _KEYS_MAX: Final = 100
 
+_Parts = tuple[dict[str, Any], dict[str, Any]]
+"""The fields of a node or an edge, and the entries of its object ``properties``."""
 _Fit = dict[str, int]
 """For each end that names a node, the position of that node."""
+_Objects = Iterator[tuple[int, dict[str, Any]]]
+"""Nodes or edges, with their positions."""
 
 
 def node_link_batches(
@@ -49,10 +53,30 @@ def node_link_batches(
         if not isinstance(value, dict):
             row = value if isinstance(value, BadRow) else BadRow(line, "not an object")
         elif source.kind == "edges":
-            row = _edge(rows, line, _unwrapped(value))
+            row = _edge(source, rows, line, *_parts(value, source.columns))
         else:
-            row = _node(rows, line, position, id_key, _unwrapped(value))
+            row = _node(rows, line, position, id_key, *_parts(value, source.columns))
         yield Batch([row], [end])
+
+
+def _parts(element: dict[str, Any], mapped: Container[str]) -> _Parts:
+    """Separate the object ``properties``, unless ``--map`` names it.
+
+    Its keys are never structure: an edge may have a property ``source`` as well as a source.
+    """
+    fields = _unwrapped(element)
+    inner = fields.get("properties")
+    if not isinstance(inner, dict) or "/" in inner or "properties" in mapped:
+        return fields, {}
+    return {name: value for name, value in fields.items() if name != "properties"}, inner
+
+
+def _conflict(fields: dict[str, Any], inner: dict[str, Any]) -> str | None:
+    """Say why the parts cannot be joined. An ``id`` beside the properties yields to theirs."""
+    for name, value in inner.items():
+        if name != "id" and fields.get(name) not in (None, value):
+            return f"{name!r} has one value in properties, another beside"
+    return None
 
 
 def _unwrapped(fields: dict[str, Any]) -> dict[str, Any]:
@@ -67,20 +91,37 @@ def _unwrapped(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _node(
-    rows: GraphRows, line: int, position: int, key: str | None, fields: dict[str, Any]
+    rows: GraphRows,
+    line: int,
+    position: int,
+    key: str | None,
+    fields: dict[str, Any],
+    inner: dict[str, Any],
 ) -> Row:
-    if (name := position if key is None else fields.get(key)) is None:
+    if (name := position if key is None else fields.get(key, inner.get(key))) is None:
         return BadRow(line, f"the node has no {key}")
     labels = fields.get("labels")
     if isinstance(labels, list) and all(isinstance(label, str) for label in labels):
-        return rows.node(line, _name(name), fields.pop("labels"), fields)
-    return rows.node(line, _name(name), [], fields)
+        del fields["labels"]
+    else:
+        labels = []
+    if why := _conflict(fields, inner):
+        return BadRow(line, why, ("", name_of(name)))
+    return rows.node(line, name_of(name), labels, fields | inner)
 
 
-def _edge(rows: GraphRows, line: int, fields: dict[str, Any]) -> Row:
-    if ends := _pop_ends(fields):
-        return rows.edge(line, ends[0], ends[1], "", fields)
-    return BadRow(line, "the edge needs a source and a target")
+def _edge(
+    source: Source, rows: GraphRows, line: int, fields: dict[str, Any], inner: dict[str, Any]
+) -> Row:
+    if not (ends := _pop_ends(fields)):
+        return BadRow(line, "the edge needs a source and a target")
+    label = ""
+    for name in TYPE_PROPERTIES if inner and not source.labels else ():
+        if not label and isinstance(fields.get(name), str) and name not in source.columns:
+            label = fields.pop(name)
+    if why := _conflict(fields, inner):
+        return BadRow(line, why)
+    return rows.edge(line, ends[0], ends[1], label, fields | inner)
 
 
 def _pop_ends(fields: dict[str, Any]) -> list[str]:
@@ -89,10 +130,10 @@ def _pop_ends(fields: dict[str, Any]) -> list[str]:
     ends = [fields.pop(key, None) for key in keys]
     # A D3 simulation replaces each end with its node.
     ends = [end.get("id", end.get("index", end)) if isinstance(end, dict) else end for end in ends]
-    return [] if None in ends else list(map(_name, ends))
+    return [] if None in ends else list(map(name_of, ends))
 
 
-def _name(id: Any) -> str:
+def name_of(id: Any) -> str:
     """Convert an id to a name. NetworkX writes a tuple as a list."""
     if isinstance(id, float) and id.is_integer():
         return str(int(id))
@@ -103,19 +144,26 @@ def _name(id: Any) -> str:
 
 
 def find_id_key(
-    documents: Callable[[Kind], Iterator[Document]], declared: Mapping[str, bool]
+    documents: Callable[[Kind], Iterator[Document]],
+    declared: Mapping[str, bool],
+    mapped: Container[str],
 ) -> str | None:
     """Return the key of the nodes that the edges refer to, or None for their positions.
 
-    ``declared`` says of each key in ``--map`` whether it is the id. Raises Unreadable if several
-    choices fit, and would connect different nodes.
+    ``mapped`` are the keys in ``--map``, and ``declared`` says whether they are the id. Raises
+    Unreadable if several choices fit, and would connect different nodes.
     """
-    first = next(_objects(documents("nodes")), (0, {}))[1]
+
+    def objects(kind: Kind, count_max: int | None = None) -> _Objects:
+        for position, document in enumerate(islice(documents(kind), count_max)):
+            if isinstance(document.value, dict):
+                fields, inner = _parts(document.value, mapped)
+                yield position, inner | fields if kind == "nodes" else fields
+
+    first = next(objects("nodes"), (0, {}))[1]
     default = next((key for key in (*filter(declared.get, declared), "id") if key in first), None)
-    ends = _sampled_ends(
-        documents("edges") if default is None else islice(documents("edges"), _ENDS_MAX)
-    )
-    fits = _fits(documents("nodes"), ends, default)
+    ends = _sampled_ends(objects("edges", None if default is None else _ENDS_MAX))
+    fits = _fits(objects("nodes"), ends, default)
     best = max(map(len, fits.values()), default=0)
     if default is not None and len(fits[default]) * (2 if declared.get(default) else 1) >= best:
         return default
@@ -148,17 +196,11 @@ def _ambiguity(first: str | None, second: str) -> str:
     )
 
 
-def _objects(documents: Iterable[Document]) -> Iterator[tuple[int, dict[str, Any]]]:
-    for position, document in enumerate(documents):
-        if isinstance(document.value, dict):
-            yield position, _unwrapped(document.value)
-
-
-def _sampled_ends(edges: Iterable[Document]) -> set[str]:
+def _sampled_ends(edges: _Objects) -> set[str]:
     """Return the first ends, and the extremes, which tell ids from 1 from positions from 0."""
     ends: set[str] = set()
     extremes: list[tuple[int, str]] = []
-    for _, fields in _objects(edges):
+    for _, fields in edges:
         names = _pop_ends(fields)
         if len(ends) < _ENDS_MAX:
             ends.update(names)
@@ -168,13 +210,13 @@ def _sampled_ends(edges: Iterable[Document]) -> set[str]:
     return ends | {name for _, name in extremes}
 
 
-def _fits(nodes: Iterable[Document], ends: set[str], default: str | None) -> dict[str | None, _Fit]:
+def _fits(nodes: _Objects, ends: set[str], default: str | None) -> dict[str | None, _Fit]:
     """Match the ends with the positions and with each key, until ``default`` has them all."""
     fits: dict[str | None, _Fit] = defaultdict(dict)
     repeating: set[str | None] = set()
-    for position, fields in _objects(nodes):
+    for position, fields in nodes:
         for key, value in [(None, position), *islice(fields.items(), _KEYS_MAX)]:
-            is_end = (name := _name(value)) in ends and (key in fits or len(fits) < _KEYS_MAX)
+            is_end = (name := name_of(value)) in ends and (key in fits or len(fits) < _KEYS_MAX)
             if is_end and fits[key].setdefault(name, position) != position:
                 repeating.add(key)
         if default is not None and len(fits[default]) == len(ends):
