@@ -56,11 +56,73 @@ async def test_the_script_is_of_the_chosen_database_and_loads_into_another(tmp_p
             assert list(await db.cypher(question)) == expected != []
 
 
+NAMES = [
+    *("Shop\\Order", "C:\\users", "\\u0060", "\\\\u0041", "end\\", "a\\`b", "\\\r", "`$(1)`"),
+    *("Price\n(net)", "Price\r\n(net)", "a;\n:exit\n", "\x01a\tb\x1f"),
+]
+
+
+async def test_kotoba_reads_every_name_of_its_own_script(tmp_path):
+    path = tmp_path / "g.cypher"
+    store = """USE shop UNWIND $names AS name CREATE (n:A:$(name) {k: 1})-[r:$(name)]->(n)
+        SET n[name] = [name], r[name] = datetime('2020-01-02T03:04[Europe/Oslo]')"""
+    question = "MATCH (n)-[r]->(n) RETURN type(r) AS type, labels(n), n {.*}, r {.*} ORDER BY type"
+    async with serving(keys=False) as (_, address), AsyncClient(address) as db:
+        await db.create_database("shop")
+        await db.cypher(store, {"names": NAMES})
+        await db.cypher("USE shop CREATE INDEX `a\\b` FOR (n:`Shop\\Order`) ON n.`Price\n(net)`")
+        assert await kotoba(address, "--database=shop", "export", str(path)) == 0
+        assert await kotoba(address, "cypher", f"@{path}") == 0
+        for text, count in ((question, len(NAMES)), ("SHOW INDEXES YIELD createStatement", 1)):
+            expected = list(await db.cypher(f"USE shop {text}"))
+            assert list(await db.cypher(text)) == expected
+            assert len(expected) >= count
+
+
+async def test_a_definition_that_only_neo4j_reads_is_named(tmp_path, capsys):
+    async with serving(keys=False) as (_, address), AsyncClient(address) as db:
+        await db.cypher("CREATE INDEX paths FOR (n:A) ON n.`C:\\users`")
+        assert await kotoba(address, "export", f"{tmp_path}/g.cypher") == 0
+    assert "Unicode escapes in these indexes and constraints: 'paths'" in capsys.readouterr().err
+
+
+async def test_a_cell_has_an_offset_and_another_names_its_zone(tmp_path):
+    async with serving(keys=False) as (_, address), AsyncClient(address) as db:
+        await db.cypher(
+            "CREATE ({at: [text IN $texts | datetime(text)]})",
+            {"texts": ["2020-01-02T03:04[Europe/Oslo]", "2020-01-02T03:04Z"]},
+        )
+        assert await kotoba(address, "export", "--format=neo4j-admin", str(tmp_path)) == 0
+    instants, zones = (tmp_path / "nodes-1.csv").read_text().split(",")[-2:]
+    assert instants.split("\x1f") == ["2020-01-02T03:04+01:00", "2020-01-02T03:04Z"]
+    assert zones.strip().split("\x1f") == ["at", "Europe/Oslo Z"]
+
+
+@pytest.mark.parametrize(("format_", "expected"), [("cypher", "abc"), ("neo4j-admin", "ab")])
+async def test_an_index_with_too_large_a_value_is_reported(tmp_path, capsys, format_, expected):
+    async with serving(keys=False) as (_, address), AsyncClient(address) as db:
+        await db.cypher("CREATE CONSTRAINT a FOR (n:A) REQUIRE n.text IS UNIQUE")
+        await db.cypher("CREATE INDEX b FOR ()-[r:R]-() ON r.text")
+        await db.cypher("CREATE INDEX c FOR (n:A) ON n.bytes")  # longer as Base64
+        await db.cypher("CREATE INDEX d FOR (n:R) ON n.text")
+        await db.cypher("CREATE INDEX e FOR (n:A) ON (n.text, n.missing)")
+        await db.cypher(
+            "CREATE (n:A {text: $text, bytes: $bytes})-[:R {text: [$text]}]->(n)",
+            {"text": "é" * 4_500, "bytes": bytes(7_000)},
+        )
+        await db.cypher("CALL db.awaitIndexes()")
+        arguments = f"--format={format_}", f"{tmp_path}/out", "--json"
+        assert await kotoba(address, "export", *arguments) == 3
+    lines = json.loads(capsys.readouterr().err)["not_carried_over"]
+    assert {line.split("'")[1] for line in lines if "too large" in line} == set(expected)
+
+
 @pytest.mark.parametrize(
     ("format_", "pattern", "said"),
     [
         ("cypher", "(:`UNIQUE IMPORT LABEL`)", "an import has left behind"),
         ("neo4j-admin", "({`DEFERRED IMPORT ID`: 1})", "an import has left behind"),
+        ("neo4j-admin", "({`DEFERRED IMPORT ZONES`: 1})", "an import has left behind"),
         ("neo4j-admin", "(:`a\x1fb`)", "export a Cypher script"),
     ],
 )

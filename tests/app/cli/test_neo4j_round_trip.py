@@ -6,6 +6,7 @@ import shlex
 import subprocess
 from collections import Counter
 from contextlib import closing
+from zoneinfo import available_timezones
 
 import pytest
 from neo4j import GraphDatabase
@@ -15,6 +16,7 @@ from benchmarks.neo4j_server import _CLASS_PATH_GOAL, LTS, QUICK_START, _class_p
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.exports.neo4j import admin_files
+from kotoba_server.cli.exports.neo4j.conversion import _UNKNOWN_ZONES
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 from pytest_kotoba import Servers
 from tests.app.cli.test_neo4j_import import DEFINITIONS, GRAPH, STORE_VALUES, answers
@@ -29,6 +31,7 @@ TEXTS = [
     *("", " a ", "\ta\t", '"', '""', 'a"b', "\\", '\\"', "\\u0041", "\\\\u0060", "C:\\users", "'"),
     *("a,b", "a;b", "a\n", "\r", "\r\n", "\n:exit\n", "; // /*", "`", "=1+1", "null", "$a", "\x1f"),
     *("\ufeffa", "\x85\u2028\x7f", "🙂", "a:int", ":ID", "a(b)", "a{b:1}", "a[]", "a:", "_id"),
+    *("a\\`b", "\\\r", "a\\\\", "a\\\nb", "a\n\nb", "\x01a\x02", "a\x1fb", "a\tb\x0c"),
 ]
 """Each is a value, an item of a list, a property key, and mostly a label and a type."""
 NAMES = [text for text in TEXTS if text]
@@ -42,8 +45,13 @@ SET n += row.properties, r += row.properties
 """
 STORE_OFFSETS = """
 UNWIND [time({hour: 1, timezone: '-01:00:30'}), datetime({year: 2020, timezone: '+01:00:30'}),
-    datetime('1930-06-01T12:00[Europe/Amsterdam]'), duration('PT-0.5S')] AS one
-UNWIND [one, [one]] AS value CREATE (:Offset {id: randomUUID(), value: value})
+    datetime('2020-10-25T02:30+02:00[Europe/Oslo]'),
+    datetime('2020-10-25T02:30+01:00[Europe/Oslo]'),
+    datetime('1930-06-01T12:00[Europe/Amsterdam]'), datetime('1960-06-01T12:00:00.5[Asia/Tokyo]'),
+    duration('PT-0.5S')] AS one
+UNWIND [one, [one]] AS value CREATE (n:Offset {id: randomUUID(), value: value})
+CREATE (n)-[:AT {value: value, mixed: [datetime('2020-01-02T03:04:05.000000006[Asia/Tokyo]'),
+    datetime('1960-01-02T03:04:05.5-03:30'), datetime('2020-01-02T03:04Z')]}]->(n)
 """
 STORE_BULK = """
 UNWIND range(1, 2100) AS i CREATE (:Bulk {id: -i, tags: []})-[:TO {i: i}]->({id: -i - 0.5})
@@ -125,6 +133,13 @@ def documented(program):
     return [words[1:] for words in lines if words[0] == program]
 
 
+def import_files(tools, home, folder):
+    (home / "conf").mkdir(parents=True)
+    (home / "conf/neo4j.conf").touch()
+    places = {"NEO4J_HOME": str(home), "NEO4J_CONF": str(home / "conf")}
+    execute([*tools["neo4j-admin"], *documented("neo4j-admin")[0]], folder, **places)
+
+
 def assert_returns(original, tools, home, arguments, folder):
     """Start Neo4j, run cypher-shell, and compare. Return the node that only Kotoba had."""
     with real_neo4j(home) as server, GraphDatabase.driver(server.url) as driver:
@@ -190,10 +205,76 @@ def test_the_files_restore_the_graph(extended, tools, tmp_path, monkeypatch, cap
     assert kotoba(database, *documented("kotoba")[1], "--json") == 3
     assert reported(capsys) == REPORTED
     home, folder = tmp_path / "neo4j", tmp_path / "graph"
-    (home / "conf").mkdir(parents=True)
-    (home / "conf/neo4j.conf").touch()
-    places = {"NEO4J_HOME": str(home), "NEO4J_CONF": str(home / "conf")}
-    execute([*tools["neo4j-admin"], *documented("neo4j-admin")[0]], folder, **places)
+    import_files(tools, home, folder)
     (node,) = assert_returns(original, tools, home, documented("cypher-shell")[1], folder)
     assert_converted(node)
     assert node["bytes"] == b"\0\x7f\x80\xff"
+
+
+KEY_BYTES = {
+    "true": (2, 5),
+    "1": (10, 20),
+    "1.5": (10, 20),
+    "'é'": (5, 11),
+    "date()": (9, 19),
+    "localtime()": (9, 19),
+    "time()": (13, 27),
+    "localdatetime()": (13, 27),
+    "datetime({timezone: 'Asia/Tokyo'})": (17, 35),
+    "duration('P1D')": (29, 59),
+    "point({x: 1, y: 2})": (20, 38),
+    "point({x: 1, y: 2, z: 3})": (28, 54),
+}
+"""What a value, and a list of two, take from the 8,164 bytes of a string in the same key."""
+COMPOSITE = "INDEX {0} FOR (n:{0}) ON (n.text, n.other)"
+KEYWORD = "OPTIONS {{indexConfig: {{`fulltext.analyzer`: 'keyword'}}}}"
+LONGEST_TEXTS = [
+    *((COMPOSITE, value, 8_164 - sizes[0]) for value, sizes in KEY_BYTES.items()),
+    *((COMPOSITE, f"[{value}, {value}]", 8_164 - sizes[1]) for value, sizes in KEY_BYTES.items()),
+    (COMPOSITE, "[]", 8_161),
+    ("CONSTRAINT {0} FOR (n:{0}) REQUIRE n.text IS UNIQUE", "null", 8_164),
+    ("CONSTRAINT {0} FOR ()-[r:{0}]-() REQUIRE r.text IS UNIQUE", "null", 8_164),
+    ("TEXT INDEX {0} FOR (n:{0}) ON n.text", "null", 32_766),
+    ("FULLTEXT INDEX {0} FOR (n:{0}) ON EACH [n.other] " + KEYWORD, "['a', $text]", 32_766),
+]
+"""A definition, the value of ``other``, and the longest ``text`` that Neo4j indexes with it."""
+STORE_MEETINGS = """
+UNWIND $zones AS zone UNWIND ['1975-07-15', '2027-01-15', '2027-07-15'] AS day
+WITH datetime(day + 'T12:00[' + zone + ']') AS at
+CREATE (n:Meeting {at: at})-[:AGAIN {at: [at]}]->(n)
+"""
+MEETINGS = """
+MATCH (n:Meeting)-[r]->() UNWIND [n.at] + r.at AS at
+RETURN at.timezone AS zone, at.epochSeconds AS instant, keys(n) + keys(r) ORDER BY zone, instant
+"""
+
+
+@pytest.mark.parametrize("format_", ["cypher", "neo4j-admin"])
+def test_neo4j_takes_every_zone_and_the_indexes_that_fit(tools, tmp_path, capsys, format_):
+    home, target = tmp_path / "neo4j", tmp_path / "graph"
+    fitting, oversized = ({f"{n}{i}" for i in range(len(LONGEST_TEXTS))} for n in ("fit", "over"))
+    with (
+        closing(Servers()) as servers,
+        servers.database() as database,
+        GraphDatabase.driver(database.bolt_url) as driver,
+    ):
+        driver.execute_query(STORE_MEETINGS, zones=sorted(available_timezones() - _UNKNOWN_ZONES))
+        meetings = [row.values() for row in driver.execute_query(MEETINGS).records]
+        for i, (definition, other, longest) in enumerate(LONGEST_TEXTS):
+            for name, length in ((f"fit{i}", longest), (f"over{i}", longest + 1)):
+                driver.execute_query(f"CREATE {definition.format(name)}")
+                element = f":{name} {{text: $text, other: {other}}}"
+                driver.execute_query(f"CREATE (n{element})-[{element}]->(n)", text="x" * length)
+        driver.execute_query("CALL db.awaitIndexes()")
+        capsys.readouterr()
+        assert kotoba(database, "export", f"--format={format_}", str(target), "--json") == 3
+    assert reported(capsys) == oversized
+    if format_ == "neo4j-admin":
+        import_files(tools, home, target)
+        target /= "finish.cypher"
+    with real_neo4j(home) as server, GraphDatabase.driver(server.url) as driver:
+        shell = [*tools["cypher-shell"], "-f", str(target)]
+        execute(shell, tmp_path, NEO4J_URI=server.url, HOME=str(home))
+        assert [row.values() for row in driver.execute_query(MEETINGS).records] == meetings
+        online = driver.execute_query("SHOW INDEXES WHERE state = 'ONLINE' AND type <> 'LOOKUP'")
+        assert {row["name"] for row in online.records} == fitting

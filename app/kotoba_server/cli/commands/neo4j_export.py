@@ -14,7 +14,7 @@ from kotoba_server.cli.commands.bulk_export import print_summary
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing, write_errors
 from kotoba_server.cli.exports.exporter import Exported, Exporter
 from kotoba_server.cli.exports.neo4j.admin_files import AdminFiles
-from kotoba_server.cli.exports.neo4j.schema import Schema, read_schema
+from kotoba_server.cli.exports.neo4j.schema import Schema, read_definitions, schema_of
 from kotoba_server.cli.exports.neo4j.script import Script
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.exports.spool import Spool
@@ -46,6 +46,7 @@ def export_for_neo4j(url: str, options: ExportOptions, target: Target) -> int:
         left = "the output is incomplete" if is_streamed else "nothing was written"
         raise CommandFailed(f"interrupted; {left}", exit_code=130) from None
     lost = [*writer.conversion.report(), *schema.omitted]
+    escaped = schema.escaped if target.format == "cypher" else []
     print_summary(
         done,
         time.monotonic() - began,
@@ -53,12 +54,16 @@ def export_for_neo4j(url: str, options: ExportOptions, target: Target) -> int:
         as_json=options.as_json,
         not_carried_over=lost,
         enterprise_constraints=schema.enterprise,
+        escaped_definitions=escaped,
     )
     if lost and not options.as_json:
         print("Changed or left out for Neo4j:", *lost, sep="\n  ", file=sys.stderr)
     if schema.enterprise and not options.as_json:
         names = ", ".join(map(repr, schema.enterprise))
         warn(f"these constraints need Neo4j Enterprise, so the script creates them last: {names}")
+    if escaped and not options.as_json:
+        names = ", ".join(map(repr, escaped))
+        warn(f"only Neo4j decodes the Unicode escapes in these indexes and constraints: {names}")
     return _INCOMPLETE if lost else 0
 
 
@@ -103,7 +108,8 @@ async def _read(
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
-            schema = await read_schema(api)
+            definitions = await read_definitions(api)
+            writer.index_keys.watch(definitions.indexes)
             exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)
             done = await exporter.export(nodes=writer.add_nodes, edges=writer.add_edges, car=None)
-            return done, schema
+            return done, schema_of(definitions, writer.index_keys.oversized)

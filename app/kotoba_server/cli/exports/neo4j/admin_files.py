@@ -5,6 +5,10 @@ as rows arrive, so rows are spooled, and padded to the final width.
 
 Some properties do not survive neo4j-admin's CSV, such as empty lists. They are *deferred*: the row
 holds a number in their place, and ``finish.cypher`` sets them before it creates the schema.
+
+neo4j-admin refuses a datetime whose offset is not the one that its JVM's rules give for the zone,
+and those rules change several times a year. So a cell has the offset alone. One more column lists
+the row's zones, which ``finish.cypher`` applies in a single pass.
 """
 
 from __future__ import annotations
@@ -18,14 +22,16 @@ from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.procedures.apoc.cypher_literals import literal
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal.types import DateTime, Temporal
-from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.values import Scalar, Value
 from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.neo4j.conversion import Conversion
+from kotoba_server.cli.exports.neo4j.index_keys import IndexKeys
 from kotoba_server.cli.exports.neo4j.literals import (
     ENCODING_CHECK,
     escaped_name,
     has_offset_seconds,
     prepared,
+    zone_of,
 )
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.command_errors import CommandFailed
@@ -53,9 +59,25 @@ _TYPES: Final[dict[type, str]] = {
     bytes: "byte[]",
     Point: "point",
 }
-_PLAIN_KEY: Final = re.compile(r"[^\s(){}\0]([^(){}\0\r\n]*[^\s(){}\0])?")
-"""In a header, parentheses name an id space and braces hold options."""
+_PLAIN_KEY: Final = re.compile(r"(?![\s\0-\x1f])[^(){}\0\r\n\x1f]+(?<![\s\0-\x1f])")
+"""A header is trimmed. In it, parentheses name an id space and braces hold options."""
 _MARK: Final = "DEFERRED IMPORT ID"
+_ZONES: Final = "DEFERRED IMPORT ZONES"
+"""A list in which each key with zones is followed by them, separated by spaces."""
+_APPLY_ZONES: Final = f"""\
+WHERE e.`{_ZONES}` IS NOT NULL
+CALL {{
+  WITH e
+  UNWIND range(0, size(e.`{_ZONES}`) - 1, 2) AS i
+  WITH e, e.`{_ZONES}`[i] AS key, split(e.`{_ZONES}`[i + 1], ' ') AS zones
+  WITH e, key, zones, [] + e[key] AS instants
+  WITH e, key, [j IN range(0, size(zones) - 1) |
+    datetime({{datetime: instants[j], timezone: zones[j]}})] AS zoned
+  WITH e, collect([key, CASE WHEN e[key] IS :: LIST<ANY> THEN zoned ELSE zoned[0] END]) AS entries
+  FOREACH (entry IN entries | SET e[entry[0]] = entry[1])
+  REMOVE e.`{_ZONES}`
+}} IN TRANSACTIONS;
+"""
 _DEFERRED_CHARACTERS_MAX: Final = 1_000_000
 """Each statement that sets deferred properties scans the graph, so they are few and large."""
 _COLUMNS_SHARED_MAX: Final = 64
@@ -69,31 +91,38 @@ class AdminFiles:
 
     def __init__(self, open_file: Open, spool: Spool) -> None:
         self.conversion: Final = Conversion()
+        self.index_keys: Final = IndexKeys()
         self._open = open_file
         self._spool = spool
         self._script = open_file("finish.cypher")
         self._script.write(ENCODING_CHECK.encode())
         self._nodes = _Tables(
-            "nodes", (":ID", ":LABEL"), _Deferred(self._script, "(e)", self.conversion)
+            "nodes",
+            (":ID", ":LABEL"),
+            _Deferred(self._script, "(e)"),
+            self.conversion,
+            self.index_keys,
         )
         self._edges = _Tables(
             "relationships",
             (":START_ID", ":END_ID", ":TYPE"),
-            _Deferred(self._script, "()-[e]->()", self.conversion),
+            _Deferred(self._script, "()-[e]->()"),
+            self.conversion,
+            self.index_keys,
         )
 
     def add_nodes(self, entities: Sequence[dict[str, Any]]) -> None:
         rows = []
         for node in entities:
             labels = _ARRAY_DELIMITER.join(map(_checked_label, node["labels"])) or None
-            rows.append(self._nodes.row_of((node["cid"], labels), self.conversion.properties(node)))
+            rows.append(self._nodes.row_of((node["cid"], labels), node))
         self._spool.add(rows)
 
     def add_edges(self, entities: Sequence[dict[str, Any]]) -> None:
         rows = []
         for edge in entities:
             leading = edge["source_cid"], edge["target_cid"], _checked_label(edge["label"])
-            rows.append(self._edges.row_of(leading, self.conversion.properties(edge)))
+            rows.append(self._edges.row_of(leading, edge))
         self._spool.add(rows)
 
     def finish(self, schema: str, meter: Meter) -> None:
@@ -123,15 +152,14 @@ def _checked_label(label: str) -> str:
 class _Deferred:
     """Numbers the distinct maps of deferred properties, and writes the statements that set them."""
 
-    def __init__(self, script: BinaryIO, pattern: str, conversion: Conversion) -> None:
+    def __init__(self, script: BinaryIO, pattern: str) -> None:
         self._script = script
         self._pattern = pattern
-        self._conversion = conversion
         self._numbers: dict[str, int] = {}
         self._first = self._characters = 0
 
     def number_of(self, properties: dict[str, Value]) -> int:
-        text = literal(prepared(self._conversion.without_bytes(properties)))
+        text = literal(prepared(properties))
         if text not in self._numbers:
             if self._characters > _DEFERRED_CHARACTERS_MAX:
                 self.flush()
@@ -152,6 +180,9 @@ class _Deferred:
         self._script.write(statement.encode())
         self._numbers, self._first, self._characters = {}, end, 0
 
+    def apply_zones(self) -> None:
+        self._script.write(f"MATCH {self._pattern} {_APPLY_ZONES}".encode())
+
 
 @dataclass(slots=True)
 class _Table:
@@ -170,25 +201,43 @@ class _Table:
 class _Tables:
     """The tables of all nodes, or of all relationships."""
 
-    def __init__(self, option: str, leading: Sequence[str], deferred: _Deferred) -> None:
+    def __init__(
+        self,
+        option: str,
+        leading: Sequence[str],
+        deferred: _Deferred,
+        conversion: Conversion,
+        index_keys: IndexKeys,
+    ) -> None:
         self._option = option
         self._leading = leading
         self._deferred = deferred
+        self._conversion = conversion
+        self._index_keys = index_keys
         self._tables: list[_Table] = []
         self._add_table()  # neo4j-admin needs a file of nodes even for an empty graph
 
     def row_of(
-        self, leading: Iterable[str | None], properties: dict[str, Value]
+        self, leading: Iterable[str | None], entity: dict[str, Any]
     ) -> tuple[str, list[str | None]]:
         """Return the name of the row's file, and its cells in the columns known so far."""
-        if _MARK in properties:
-            raise CommandFailed(f"remove the property `{_MARK}`, which an import has left behind")
+        properties = self._conversion.properties(entity)
+        for mark in (_MARK, _ZONES):
+            if mark in properties:
+                raise CommandFailed(
+                    f"remove the property `{mark}`, which an import has left behind"
+                )
         kept = {key: value for key, value in properties.items() if _fits_csv(key, value)}
         table = self._table_for({key: _type_of(value) for key, value in kept.items()})
         for key, value in list(kept.items()):
             if table.columns.setdefault(key, type_ := _type_of(value)) != type_:
                 del kept[key]
         if deferred := {key: value for key, value in properties.items() if key not in kept}:
+            deferred = self._conversion.without_bytes(deferred)
+        self._index_keys.measure(entity, kept | deferred)
+        if zones := _zones_in(kept):
+            kept[_ZONES], table.columns[_ZONES] = zones, "string[]"
+        if deferred:
             kept[_MARK], table.columns[_MARK] = self._deferred.number_of(deferred), "long"
         cells = (_cell(kept[key]) if key in kept else None for key in table.columns)
         return table.name, [*leading, *cells]
@@ -196,6 +245,8 @@ class _Tables:
     def finish(self) -> dict[str, list[str]]:
         """Return the header of each file."""
         self._deferred.flush()
+        if any(_ZONES in table.columns for table in self._tables):
+            self._deferred.apply_zones()
         return {
             table.name: [*self._leading, *map(":".join, table.columns.items())]
             for table in self._tables
@@ -219,16 +270,22 @@ def _fits_csv(key: str, value: Value) -> bool:
     if not _PLAIN_KEY.fullmatch(key) or value in ([], b""):
         return False
     if not isinstance(value, list):
-        return _parses(value)
+        return not has_offset_seconds(value)
     if type(value[0]) is str:
         return all(item and _ARRAY_DELIMITER not in str(item) for item in value)
-    return not isinstance(value[0], Temporal) or all(map(_parses, value))
+    return not isinstance(value[0], Temporal) or not any(map(has_offset_seconds, value))
 
 
-def _parses(value: Value) -> bool:
-    """Builds of the time zone database disagree on offsets before 1970, which Neo4j checks."""
-    is_disputed = type(value) is DateTime and value.zone and value.days < 0
-    return not (is_disputed or has_offset_seconds(value))
+def _zones_in(properties: dict[str, Value]) -> list[Scalar]:
+    """Return the value of the column ``_ZONES``."""
+    zones: list[Scalar] = []
+    for key, value in properties.items():
+        items = value if isinstance(value, list) else [value]
+        if type(items[0]) is DateTime:
+            datetimes = [item for item in items if type(item) is DateTime]
+            if any(item.zone for item in datetimes):
+                zones += key, " ".join(map(zone_of, datetimes))
+    return zones
 
 
 def _type_of(value: Value) -> str:
@@ -244,4 +301,6 @@ def _cell(value: Value) -> str:
         return _ARRAY_DELIMITER.join(map(_cell, value))
     if isinstance(value, Point):
         return value.text().removeprefix("point(").removesuffix(")")
+    if type(value) is DateTime:
+        return str(DateTime(value.days, value.nanos, value.offset_s))
     return text_of(value)
