@@ -1,12 +1,7 @@
 """Tests clusters that mix this release with the previous one, under load and faults."""
 
 import asyncio
-import io
 import random
-import shlex
-import subprocess
-import sys
-import tarfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,8 +15,15 @@ from cluster_core.common.release import VERSION
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
-from tests.documents import ROOT
 from tests.prerequisites import missing
+from tests.previous_release import (
+    PREVIOUS,
+    PREVIOUS_CLUSTER_VERSION,
+    PREVIOUS_REPORTS,
+    CommitMissing,
+    extract,
+    start_from,
+)
 from tests.process.batch_writes import BatchWrites
 from tests.process.contended_writes import SLOTS, ContendedWrites
 from tests.process.list_append import ListAppend
@@ -31,9 +33,6 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PREVIOUS = "87a07ad"
-PREVIOUS_REPORTS = "0.6.0"
-PREVIOUS_CLUSTER_VERSION = 11
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -42,29 +41,10 @@ OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_shar
 @pytest.fixture
 def previous_release(tmp_path):
     """The source of the previous release. It runs with the dependencies of this one."""
-    command = ["git", "archive", PREVIOUS, "app", "cluster_core", "clients/python/kotoba_client"]
     try:
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+        return extract(PREVIOUS, tmp_path / "previous")
+    except CommitMissing:
         missing("git-history", PREVIOUS)
-    folder = tmp_path / "previous"
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-        files.extractall(folder)
-    return folder
-
-
-def start_from(previous_release, cluster):
-    """Make all servers run the previous release. Return their commands for it and for this one."""
-    path = f"PYTHONPATH={previous_release}:{previous_release}/app:{previous_release}/clients/python"
-    current = {name: node.command for name, node in cluster.nodes.items()}
-    previous = {name: ["env", path, *command] for name, command in current.items()}
-    for name, node in cluster.nodes.items():
-        node.command = previous[name]
-    locate = "import kotoba_server; print(kotoba_server.__file__)"
-    probe = ["env", path, sys.executable, "-P", "-c", locate]
-    assert str(previous_release) in subprocess.getoutput(shlex.join(probe))
-    return previous, current
 
 
 def cluster_versions(cluster):

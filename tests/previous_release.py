@@ -1,0 +1,55 @@
+"""Runs the servers of an earlier commit, from git's history and with today's dependencies."""
+
+from __future__ import annotations
+
+import io
+import shlex
+import subprocess
+import sys
+import tarfile
+from typing import Final
+
+from tests.documents import ROOT
+
+__all__ = [
+    "PREVIOUS",
+    "PREVIOUS_CLUSTER_VERSION",
+    "PREVIOUS_REPORTS",
+    "CommitMissing",
+    "extract",
+    "start_from",
+]
+
+PREVIOUS: Final = "87a07ad"
+PREVIOUS_REPORTS: Final = "0.6.0"
+PREVIOUS_CLUSTER_VERSION: Final = 11
+
+
+class CommitMissing(RuntimeError):
+    """The machine lacks git, or the clone lacks the commit."""
+
+
+def extract(commit, folder):
+    """Write the server's source at ``commit`` into ``folder``, and return that."""
+    command = ["git", "archive", commit, "app", "cluster_core", "clients/python/kotoba_client"]
+    try:
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise CommitMissing(f"git cannot read the commit {commit}") from error
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        files.extractall(folder)
+    return folder
+
+
+def start_from(source, cluster):
+    """Make all servers run an extracted source. Return their commands for it and for this tree."""
+    path = f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
+    current = {name: node.command for name, node in cluster.nodes.items()}
+    previous = {name: ["env", path, *command] for name, command in current.items()}
+    for name, node in cluster.nodes.items():
+        node.command = previous[name]
+    locate = "import kotoba_server; print(kotoba_server.__file__)"
+    probe = ["env", path, sys.executable, "-P", "-c", locate]
+    assert str(source) in subprocess.getoutput(shlex.join(probe))
+    return previous, current
