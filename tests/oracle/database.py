@@ -12,7 +12,7 @@ from neo4j.exceptions import DriverError, Neo4jError
 from tests.oracle.answers import Answer, answer_of, raw_structures
 from tests.oracle.cases import Case, Graph, Statement
 
-__all__ = ["Database", "Outcome", "connected"]
+__all__ = ["Database", "Outcome", "connected", "failure_of"]
 
 _TIMEOUT_S: Final = 30
 _ELEMENTS: Final = (
@@ -56,22 +56,36 @@ class Database:
         answers = self._transact(case) if case.ending else [*map(self._commit, case.statements)]
         graph, schema = [], []
         if any(statement.may_write for statement in case.statements):
-            graph = self._rows(_ELEMENTS)
+            graph = self.elements()
             if repr(graph) != self._elements[case.graph.data]:
                 self._data = None
         if any(statement.may_change_schema for statement in case.statements):
-            schema = [row for listing in _LISTINGS.values() for row in self._rows(listing)]
+            schema = [row for listing in _LISTINGS.values() for row in self.rows(listing)]
             self._schema = None
         return Outcome(answers, graph, schema)
+
+    def reload(self, graph: Graph) -> None:
+        """Create a new copy of a graph, which other sessions may then change."""
+        self._data = None
+        self._load(graph)
+        self._data = None
+
+    def run_anew(self, case: Case) -> Outcome:
+        """Run a case on a new copy of its graph, whose elements have other ids."""
+        self._data = None
+        return self.run(case)
+
+    def elements(self) -> list:
+        return self.rows(_ELEMENTS)
 
     def _commit(self, statement: Statement) -> Answer:
         query = Query(statement.text, timeout=_TIMEOUT_S)
         try:
             answer = answer_of(self._session.run(query, statement.parameters))
         except (Neo4jError, DriverError) as error:
-            return _failure(error)
+            return failure_of(error)
         if statement.may_change_schema:
-            self._rows("CALL db.awaitIndexes()")
+            self.rows("CALL db.awaitIndexes()")
         return answer
 
     def _transact(self, case: Case) -> list[Answer]:
@@ -83,30 +97,30 @@ class Database:
                 if case.ending == "ROLLBACK":
                     transaction.rollback()
         except (Neo4jError, DriverError) as error:
-            return [*answers, _failure(error)]
+            return [*answers, failure_of(error)]
         return [*answers, Answer()]
 
     def _load(self, graph: Graph) -> None:
         if graph.data != self._data:
-            self._rows("MATCH (n) DETACH DELETE n")
+            self.rows("MATCH (n) DETACH DELETE n")
         if graph.schema != self._schema:
             for kind, listing in _LISTINGS.items():
-                for name, *_ in self._rows(listing):
-                    self._rows(f"DROP {kind} $name", name=name)
+                for name, *_ in self.rows(listing):
+                    self.rows(f"DROP {kind} $name", name=name)
             for text in (*graph.schema, "CALL db.awaitIndexes()"):
-                self._rows(text)
+                self.rows(text)
         if graph.data != self._data:
             for text in graph.data:
-                self._rows(text)
+                self.rows(text)
         if graph.data not in self._elements:
-            self._elements[graph.data] = repr(self._rows(_ELEMENTS))
+            self._elements[graph.data] = repr(self.elements())
         self._data, self._schema = graph
 
-    def _rows(self, text: str, **parameters) -> list:
+    def rows(self, text: str, **parameters) -> list:
         return sorted(answer_of(self._session.run(text, parameters)).rows, key=repr)
 
 
-def _failure(error: Neo4jError | DriverError) -> Answer:
+def failure_of(error: Neo4jError | DriverError) -> Answer:
     if isinstance(error, Neo4jError):
         return Answer(error=error.code, message=error.message or "")
     return Answer(error=type(error).__name__, message=str(error))
