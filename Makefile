@@ -42,7 +42,7 @@ SECONDS ?= 60
 BASE ?= HEAD
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -64,6 +64,7 @@ help:
 	@echo "make tck-all          run it in each of those modes"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=2000"
+	@echo "make regressions      compare statements and schedules with the previous release and Neo4j: FIRST=0"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
@@ -218,6 +219,9 @@ manual: $(READY)
 
 oracle: $(READY) $(CLIENTS_READY)
 	@$(SEEDED) -m tests.oracle --seed $(FIRST) --count $(COUNT)
+
+regressions: $(READY) $(CLIENTS_READY)
+	@$(SEEDED) -m tests.oracle.regressions --seed $(FIRST)
 
 soak: $(TOOLS_READY)
 	KOTOBA_TEST_SEED=now KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process

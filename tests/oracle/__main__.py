@@ -9,10 +9,9 @@ from contextlib import closing
 from pathlib import Path
 
 from benchmarks.neo4j_server import LTS, Neo4jMissing
-from tests.documents import ROOT
 from tests.oracle.cases import Case
 from tests.oracle.corpora import CORPORA, corpora_for, sample, texts_of
-from tests.oracle.recording import Recording
+from tests.oracle.recording import CACHE, Recording
 from tests.oracle.report import Report
 from tests.oracle.runs import compare, kotoba_url, record
 
@@ -25,9 +24,7 @@ def main(arguments: list[str] | None = None) -> int:
     option("--corpus", nargs="+", choices=CORPORA, help="default: all that the version knows")
     option("--only", default="", metavar="TEXT", help="run only the drawn cases that contain this")
     option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
-    option(
-        "--cache", type=Path, default=ROOT / ".venv/cache/oracle", help="folder of Neo4j's answers"
-    )
+    option("--cache", type=Path, default=CACHE, help="folder of Neo4j's answers")
     option("--samples", type=int, default=2, help="statements shown for each kind of difference")
     options = parser.parse_args(arguments)
 

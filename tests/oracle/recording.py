@@ -1,4 +1,4 @@
-"""Neo4j's outcomes, kept in SQLite by version and case. Several runs may share the file."""
+"""Neo4j's outcomes, kept in SQLite by version and case or schedule. Runs may share the file."""
 
 from __future__ import annotations
 
@@ -6,12 +6,17 @@ import hashlib
 import json
 import sqlite3
 from pathlib import Path
+from typing import Final
 
+from tests.documents import ROOT
 from tests.oracle.answers import Answer
 from tests.oracle.cases import Case
 from tests.oracle.database import Outcome
+from tests.oracle.schedules import Event, Schedule, Trace
 
-__all__ = ["Recording"]
+__all__ = ["CACHE", "Recording"]
+
+CACHE: Final = ROOT / ".venv/cache/oracle"
 
 
 class Recording:
@@ -25,19 +30,38 @@ class Recording:
         )
 
     def get(self, case: Case) -> Outcome | None:
-        query = "SELECT outcome FROM outcomes WHERE key = ?"
-        if (row := self._file.execute(query, [_key(case)]).fetchone()) is None:
+        if (stored := self._read(_key(case))) is None:
             return None
-        answers, graph, schema = json.loads(row[0])
+        answers, graph, schema = stored
         return Outcome([Answer(*fields) for fields in answers], graph, schema)
 
     def put(self, case: Case, outcome: Outcome) -> None:
-        self._file.execute("REPLACE INTO outcomes VALUES (?, ?)", [_key(case), json.dumps(outcome)])
+        self._write(_key(case), outcome)
+
+    def get_trace(self, schedule: Schedule) -> Trace | None:
+        if (stored := self._read(_hashed(schedule.graph, schedule.steps))) is None:
+            return None
+        events, graph = stored
+        return Trace([Event(*fields) for fields in events], graph)
+
+    def put_trace(self, schedule: Schedule, trace: Trace) -> None:
+        self._write(_hashed(schedule.graph, schedule.steps), trace)
 
     def close(self) -> None:
         self._file.close()
 
+    def _read(self, key: bytes) -> list | None:
+        row = self._file.execute("SELECT outcome FROM outcomes WHERE key = ?", [key]).fetchone()
+        return row and json.loads(row[0])
+
+    def _write(self, key: bytes, outcome: Outcome | Trace) -> None:
+        self._file.execute("REPLACE INTO outcomes VALUES (?, ?)", [key, json.dumps(outcome)])
+
 
 def _key(case: Case) -> bytes:
     sent = [(text, parameters or {}) for text, parameters, _ in case.statements]
-    return hashlib.sha256(repr((tuple(case.graph), sent, case.ending)).encode()).digest()
+    return _hashed(tuple(case.graph), sent, case.ending)
+
+
+def _hashed(*parts: object) -> bytes:
+    return hashlib.sha256(repr(parts).encode()).digest()

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from tests.oracle.answers import Answer
 from tests.oracle.comparison import Difference, surplus
 from tests.oracle.known import subject_of
 
-__all__ = ["Report"]
+__all__ = ["Report", "described", "only_in"]
 
 _WIDTH: Final = 300
 _PARTICULARS: Final = re.compile(r"`.*?`|'.*?'|\".*?\"|\(.*|\S*\d\S*")
@@ -31,12 +31,22 @@ class Report:
         for kind, found in sorted(self.unlisted.items()):
             yield f"{kind} ({len(found)})"
             for difference in sorted(found, key=lambda d: len("".join(_sent(d))))[:samples]:
-                aspect, _, _, neo4j, kotoba = difference
-                yield from (f"  {line}" for line in _sent(difference))
-                yield f"    Neo4j:  {_shown(aspect, neo4j, kotoba)[:_WIDTH]}"
-                yield f"    Kotoba: {_shown(aspect, kotoba, neo4j)[:_WIDTH]}"
+                yield from (f"  {line}" for line in described(difference))
         yield from (f"listed, {subject}: {count}" for subject, count in self.listed.most_common())
         yield f"unlisted: {sum(map(len, self.unlisted.values()))}, of {len(self.unlisted)} kinds"
+
+
+def described(difference: Difference) -> Iterator[str]:
+    """Yield the lines that show what was sent, and both answers."""
+    aspect, _, _, neo4j, kotoba = difference
+    yield from _sent(difference)
+    yield f"  Neo4j:  {_shown(aspect, neo4j, kotoba)[:_WIDTH]}"
+    yield f"  Kotoba: {_shown(aspect, kotoba, neo4j)[:_WIDTH]}"
+
+
+def only_in(rows: Sequence, others: Sequence) -> str:
+    """Return the rows that ``others`` lacks, shortest first: of a graph, its nodes."""
+    return " ".join(sorted(surplus(Answer(rows=rows), Answer(rows=others)), key=len))
 
 
 def _kind(difference: Difference) -> str:
@@ -68,5 +78,5 @@ def _shown(aspect: str, answer: Answer, other: Answer) -> str:
     if answer.error:
         return f"{answer.error.rpartition('.')[2]}: " + answer.message.partition("\n")[0]
     if aspect in ("rows", "graph", "schema"):
-        return f"{len(answer.rows)} rows, only here: {' '.join(surplus(answer, other))}"
+        return f"{len(answer.rows)} rows, only here: {only_in(answer.rows, other.rows)}"
     return repr(getattr(answer, aspect, answer.rows))

@@ -1,12 +1,13 @@
-"""Starts the two servers, one after the other, and runs cases on them."""
+"""Starts the servers, and runs cases on them."""
 
 from __future__ import annotations
 
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from benchmarks.command import say
 from benchmarks.neo4j_server import QUICK_START, neo4j_server
@@ -14,27 +15,38 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.oracle.cases import Case
 from tests.oracle.comparison import Difference, differences
 from tests.oracle.database import Outcome, connected
+from tests.oracle.isolation_tester import isolation_tester
 from tests.oracle.recording import Recording
+from tests.oracle.schedules import Schedule
+from tests.previous_release import extract, start_from
 
-__all__ = ["compare", "kotoba_url", "record"]
+__all__ = ["by_graph", "compare", "kotoba_server", "kotoba_url", "record"]
 
 _SETTINGS: Final = {"server.memory.pagecache.size": "128m", "dbms.cypher.min_replan_interval": "1h"}
+_PROGRESS_S: Final = 15
+
+_Sent = TypeVar("_Sent", Case, Schedule)
 
 
-def record(cases: Sequence[Case], recording: Recording) -> None:
+def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Schedule] = ()) -> None:
     """Ask Neo4j for the outcomes that the recording lacks. If there are none, it is not started."""
-    if not (new := [case for case in cases if not _is_answered(recording.get(case))]):
+    new_cases = [case for case in cases if not _is_answered(recording.get(case))]
+    new_schedules = [s for s in schedules if not (s.needs_kotoba or recording.get_trace(s))]
+    if not (new_cases or new_schedules):
         return
     version = recording.version
     say(f"starting Neo4j {version}")
     with (
         tempfile.TemporaryDirectory(prefix="kotoba-oracle-") as home,
         neo4j_server(Path(home), version, settings=_SETTINGS, jvm_options=QUICK_START) as server,
-        connected(server.url) as database,
     ):
-        for case in _by_graph(new, "Neo4j"):
-            if not _is_answered(recording.get(case)):  # another run may have asked meanwhile
-                recording.put(case, database.run(case))
+        with connected(server.url) as database:
+            for case in by_graph(new_cases, "Neo4j"):
+                if not _is_answered(recording.get(case)):  # another run may have asked meanwhile
+                    recording.put(case, database.run(case))
+        with isolation_tester(server.url) as tester:
+            for schedule in by_graph(new_schedules, "Neo4j", "schedules"):
+                recording.put_trace(schedule, tester.run(schedule))
 
 
 def _is_answered(outcome: Outcome | None) -> bool:
@@ -43,23 +55,37 @@ def _is_answered(outcome: Outcome | None) -> bool:
 
 
 @contextmanager
-def kotoba_url() -> Iterator[str]:
-    with LocalCluster(1, options={"partition_count": 2}, bolt_port=free_run(1)) as cluster:
+def kotoba_server(commit: str | None = None, **options: object) -> Iterator[tuple[str, str]]:
+    """Run one server of a commit, or of the working tree. Yield its Bolt and HTTP URLs."""
+    cluster = LocalCluster(1, options={"partition_count": 2, **options}, bolt_port=free_run(1))
+    with closing(cluster):
+        if commit is not None:
+            start_from(extract(commit, cluster.folder / "source"), cluster)
+        cluster.start()
         cluster.wait_settled(120)
-        yield f"bolt://{cluster.nodes['node1'].bolt_address}"
+        yield f"bolt://{cluster.nodes['node1'].bolt_address}", cluster.urls[0]
+
+
+@contextmanager
+def kotoba_url() -> Iterator[str]:
+    with kotoba_server() as (bolt_url, _):
+        yield bolt_url
 
 
 def compare(cases: Sequence[Case], recording: Recording, url: str) -> Iterator[Difference]:
     """Run recorded cases on the server at ``url``, whose data they replace."""
     with connected(url) as database:
-        for case in _by_graph(cases, "Kotoba"):
+        for case in by_graph(cases, "Kotoba"):
             yield from differences(case, recording.get(case), database.run(case))
 
 
-def _by_graph(cases: Sequence[Case], server: str) -> Iterator[Case]:
+def by_graph(cases: Sequence[_Sent], server: str, noun: str = "cases") -> Iterator[_Sent]:
     """Yield the cases in the order that needs the fewest loads, and print the progress."""
+    due = 0.0
     for done, case in enumerate(sorted(cases, key=lambda c: (c.graph.schema, c.graph.data))):
-        if done % 500 == 0:
-            say(f"{server}: {done:,} of {len(cases):,} cases")
+        if time.monotonic() >= due:
+            say(f"{server}: {done:,} of {len(cases):,} {noun}")
+            due = time.monotonic() + _PROGRESS_S
         yield case
-    say(f"{server}: all {len(cases):,} cases")
+    if cases:
+        say(f"{server}: all {len(cases):,} {noun}")

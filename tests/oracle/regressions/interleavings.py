@@ -1,0 +1,127 @@
+"""Corpus: schedules of two or three clients that scan, seek, merge, lock and stay idle.
+
+Each client runs one transaction, one auto-commit statement or one JSON batch. The clients share a
+few users, among enough others to make a scan large.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from itertools import count
+from typing import Final
+
+from tests.oracle.cases import Graph
+from tests.oracle.schedules import COMMIT, ROLLBACK, Batch, Begin, Idle, Schedule, Step
+from tests.oracle.templates import chosen, lines
+
+__all__ = ["SERVER_OPTIONS", "schedules"]
+
+_SLOTS: Final = 40
+SERVER_OPTIONS: Final = {"inflight_requests_max": _SLOTS}
+"""One batch can take all slots, as four of the largest do by default."""
+_USERS: Final = 250
+_SHARED: Final = 3
+_IDLE_S: Final = 6
+"""Long enough for a waiter to pass an idle holder."""
+_IDLE_EVERY: Final = 25
+_BATCH_EVERY: Final = 4
+_GRAPH: Final = Graph(
+    (f"UNWIND range(0, {_USERS - 1}) AS i CREATE (:User {{id: i, name: 'u' + i, n: 0}})",),
+    ("CREATE CONSTRAINT user_id FOR (u:User) REQUIRE u.id IS UNIQUE",),
+)
+_CHANGE: Final = "«SET u.n = u.n + 1«¦ RETURN u.n»¦SET u.n = «0¦§»¦SET u.seen = §¦SET u:Seen»"
+_STATEMENTS: Final = {
+    "scan": lines(f"""
+        MATCH (u:User) WHERE toLower(u.name) = 'u@' {_CHANGE}
+        MATCH (u:User) WHERE toLower(u.name) = 'u@' {_CHANGE}
+        MATCH (u) WHERE u.name = 'u@' {_CHANGE}
+        MATCH (u:User) «WHERE u.n > 0 RETURN u.id¦RETURN count(*)¦RETURN sum(u.n)»
+    """),
+    "key": lines(f"""
+        MATCH (u:User {{id: @}}) {_CHANGE}
+        MATCH (u:User {{id: @}}) «RETURN u.n¦RETURN u.n¦RETURN u¦DETACH DELETE u»
+        MATCH (u:User {{id: @}}) CREATE (u)-[:WROTE]->(:Post {{by: §}})
+    """),
+    "miss": lines("""
+        «MATCH (n) WHERE id(n) = 123456789¦MATCH (n:User {id: -1})¦MATCH (n:Tag)» RETURN count(n)
+        OPTIONAL MATCH (n) WHERE id(n) = 123456789 CREATE (:Audit {by: §})
+    """),
+    "insert": ["CREATE (:«User {name: 'new', n: 0}¦User {id: 100@, n: 0}¦Audit {by: §}»)"],
+    "MERGE": lines("""
+        MERGE (u:User {id: «@¦100@»}) ON CREATE SET u.n = 0 ON MATCH SET u.n = u.n + 1«¦ RETURN u.n»
+        MERGE (t:Tag {name: 't@'})«¦ SET t.by = §»
+        MATCH (u:User {id: @}), (v:User {id: 9}) MERGE (u)-[:FOLLOWS]->(v)
+    """),
+    "lock": ["MATCH (u:User {id: @}) SET u._lock = true REMOVE u._lock«¦ RETURN u.n»"],
+}
+"""``@`` stands for the id of a shared user, and ``§`` for the client's number."""
+_WRITES: Final = ("scan", "key", "insert", "MERGE")
+
+
+def schedules(chance: random.Random) -> Iterator[Schedule]:
+    for number in count(1):
+        topic, user = chance.choice([*_STATEMENTS, "scan"]), chance.randrange(_SHARED)
+        programs, clients = [_transaction(chance, 1, topic, user)], chance.choice((2, 3))
+        if number % _BATCH_EVERY == 0:
+            topic += ", JSON batch"
+            if chance.random() < 0.5:
+                programs.append([_batch_of_one_key(chance)])
+            else:
+                programs.append([_batch_of_all_slots(user)])
+                clients = 3
+        for client in range(len(programs) + 1, clients + 1):
+            user = chance.randrange(_SHARED)
+            if chance.random() < 0.5:
+                programs.append([_statement(chance, client, chance.choice(_WRITES), user)])
+            else:
+                programs.append(_transaction(chance, client, chance.choice([*_STATEMENTS]), user))
+        steps = _interleaved(chance, programs)
+        if number % _IDLE_EVERY == 0:
+            end = max(index for index, step in enumerate(steps) if step.client == "a")
+            steps.insert(end, Step("a", Idle(_IDLE_S)))
+        yield Schedule(tuple(steps), _GRAPH, topic)
+
+
+def _transaction(chance: random.Random, client: int, first_kind: str, user: int) -> list:
+    """Most statements are about ``user``, so that one may lock or write what another has read."""
+    statements = [_statement(chance, client, first_kind, user)]
+    for kind in chance.choices([*_STATEMENTS, "key"], k=chance.randrange(3)):
+        target = user if chance.random() < 0.7 else chance.randrange(_SHARED)
+        statements.append(_statement(chance, client, kind, target))
+    return [Begin(), *statements, COMMIT if chance.random() < 0.9 else ROLLBACK]
+
+
+def _statement(chance: random.Random, client: int, kind: str, user: int) -> str:
+    text = chosen(chance, chance.choice(_STATEMENTS[kind]))
+    return text.replace("§", str(client)).replace("@", str(user))
+
+
+def _batch_of_one_key(chance: random.Random) -> Batch:
+    """An operation before the last also changes the property that the scans read."""
+    user = chance.choice((10, 10, 2000))
+    operations = [_merge(user, state=number) for number in range(chance.randint(2, 3))]
+    chance.choice(operations[:-1])["properties"]["name"] = "renamed"
+    return Batch(operations)
+
+
+def _batch_of_all_slots(shared_user: int) -> Batch:
+    """A batch is not atomic, so it has only one user that a transaction may use."""
+    return Batch([_merge(user, state="sent") for user in (shared_user, *range(10, 9 + _SLOTS))])
+
+
+def _merge(user: int, **properties: object) -> dict:
+    return {"op": "merge_node", "label": "User", "key": {"id": user}, "properties": properties}
+
+
+def _interleaved(chance: random.Random, programs: list[list]) -> list[Step]:
+    """Merge the programs at random. The first begins, and usually stays open until the end."""
+    first, *others = (
+        [Step(client, action) for action in program]
+        for client, program in zip("abc", programs, strict=False)
+    )
+    ending = [first.pop()] if chance.random() < 0.7 else []
+    steps, queues = first[:2], [first[2:], *others]
+    while queues := [queue for queue in queues if queue]:
+        steps.append(chance.choice(queues).pop(0))
+    return steps + ending

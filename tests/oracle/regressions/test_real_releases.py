@@ -1,0 +1,69 @@
+"""Runs schedules on real servers, and finds known regressions between two releases."""
+
+from __future__ import annotations
+
+import pytest
+
+from benchmarks.neo4j_server import Neo4jMissing
+from tests.neo4j_server import real_neo4j
+from tests.oracle.cases import Graph
+from tests.oracle.isolation_tester import isolation_tester
+from tests.oracle.regressions.__main__ import main
+from tests.oracle.runs import kotoba_server
+from tests.oracle.schedules import COMMIT, Batch, Begin, Event, Schedule, Step
+from tests.prerequisites import missing
+from tests.previous_release import CommitMissing
+
+pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
+
+COUNTER = Graph(
+    ("CREATE (:Counter {id: 1, n: 0})",),
+    ("CREATE CONSTRAINT counter_id FOR (c:Counter) REQUIRE c.id IS UNIQUE",),
+)
+INCREMENT = "MATCH (c:Counter) SET c.n = c.n + 1 RETURN c.n"
+
+
+def counter(value):
+    return [[{"$Node": [["Counter"], {"id": 1, "n": value}]}]]
+
+
+def test_the_tester_sees_who_waits(tmp_path):
+    metadata = "SHOW TRANSACTIONS YIELD metaData AS m WHERE m.client = 'a' RETURN m.run, m.own"
+    steps = (
+        Step("a", Begin({"own": 2})),
+        Step("a", INCREMENT),
+        Step("b", INCREMENT),
+        Step("b", "RETURN 1 / 0"),
+        Step("c", metadata),
+        Step("a", COMMIT),
+    )
+    expected = [
+        Event(0),
+        Event(1, rows=[[1]]),
+        Event(2, waits=True),
+        Event(4, rows=[[1, 2]]),
+        Event(5),
+        Event(2, rows=[[2]]),
+        Event(3, error="Neo.ClientError.Statement.ArithmeticError"),
+    ]
+    merge = {"op": "merge_node", "label": "Counter", "key": {"id": 1}, "properties": {"n": 7}}
+    with real_neo4j(tmp_path) as neo4j, kotoba_server(lock_waits="hold") as kotoba:
+        for urls in ([neo4j.url], kotoba):
+            with isolation_tester(*urls) as tester:
+                assert tester.run(Schedule(steps, COUNTER), {"run": 1}) == (expected, counter(2))
+        with isolation_tester(*kotoba) as tester:
+            trace = tester.run(Schedule((*steps[:2], Step("b", Batch([merge])), steps[5]), COUNTER))
+    assert (trace.waited, trace.graph) == ({2}, counter(7))
+
+
+def test_regressions_of_0_6_0_are_found(tmp_path, capsys):
+    releases = ["--previous", "eb5939c", "--subject", "87a07ad", "--cache", str(tmp_path)]
+    try:
+        assert main([*releases, "--count", "0", "--overwrites", "12", "--schedules", "8"]) == 1
+    except Neo4jMissing as error:
+        missing("maven", str(error))
+    except CommitMissing as error:
+        missing("git-history", str(error))
+    report = capsys.readouterr().out
+    assert "\ngraph: " in report
+    assert "\nwaits: " in report
