@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.common.reports.statement_statistics import StatementSummary
 from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.cypher.sizes import DEPTH_MAX
 from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
+
+_PLAN_DEPTH_MAX: Final = DEPTH_MAX // 2 - 4
+"""A step nests a map and a list. Some levels are left for the statement that collects plans."""
 
 _COLUMNS: Final[dict[str, tuple[Kind, Callable[[StatementSummary], Datum]]]] = {
     "statement": (Kind.STRING, attrgetter("statement")),
@@ -26,8 +30,15 @@ _COLUMNS: Final[dict[str, tuple[Kind, Callable[[StatementSummary], Datum]]]] = {
     "errors": (Kind.INTEGER, attrgetter("errors")),
     "lastRunAt": (Kind.STRING, attrgetter("last_run_at")),
     "advice": (Kind.LIST, attrgetter("advice")),
-    "plan": (Kind.MAP, attrgetter("plan")),
+    "plan": (Kind.MAP, lambda summary: summary.plan and _pruned(summary.plan, _PLAN_DEPTH_MAX)),
 }
+
+
+def _pruned(step: dict[str, Any], depth: int) -> dict[str, Any]:
+    """Cut a plan to ``depth`` levels. As in ``EXPLAIN``, "…" stands for the first operators."""
+    if depth == 1 and step["children"]:
+        return step | {"name": "…", "details": "", "variables": [], "children": []}
+    return step | {"children": [_pruned(child, depth - 1) for child in step["children"]]}
 
 
 async def _statements(store: Services) -> Records:

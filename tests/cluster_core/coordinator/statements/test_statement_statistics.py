@@ -125,6 +125,21 @@ async def test_a_client_sees_and_resets_only_its_own_statements(cluster):
     assert ("RETURN ? AS ann" in left, left["RETURN ? AS both"].calls) == (False, 1)
 
 
+@pytest.mark.parametrize(
+    "statement",
+    ["CALL () { CREATE () } " * 40, "CALL () { " * 20 + "CREATE () " * 30 + "} " * 20],
+    ids=["long", "nested"],
+)
+async def test_the_procedure_cuts_a_plan_that_is_too_deep_for_a_value(cluster, statement):
+    await rows_of(cluster, statement)
+    listing = "CALL kotoba.statements() YIELD plan RETURN collect({plan: plan})"
+    (entry,) = await value_of(cluster, listing)
+    steps = [entry["plan"]]
+    for step in steps:
+        steps += step["children"]
+    assert {step["name"] for step in steps} >= {"Result", "Apply", "…"}
+
+
 async def test_a_new_database_does_not_inherit_the_statements_of_its_name(cluster):
     await cluster.create_database("shop")
     await rows_of(cluster.database("shop"), "RETURN 1")
