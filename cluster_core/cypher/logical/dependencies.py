@@ -21,6 +21,7 @@ from cluster_core.cypher.binder.bound_tree import Clause, Independence, Nested, 
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.analysis import expressions_of, nested_in, operators_of
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser import expressions as tree
@@ -34,15 +35,17 @@ _Aspect: TypeAlias = Literal["node property", "relationship property", "label", 
 _Resource: TypeAlias = tuple[_Aspect, str | None]
 """None stands for every name. A "type" is the set of the relationships of that type."""
 
-_CONTENT: Final[frozenset[_Resource]] = frozenset(
-    (("node property", None), ("relationship property", None), ("label", None))
+_PROPERTIES: Final[frozenset[_Resource]] = frozenset(
+    (("node property", None), ("relationship property", None))
 )
+_CONTENT: Final[frozenset[_Resource]] = frozenset((*_PROPERTIES, ("label", None)))
 _EXISTENCE: Final[_Resource] = ("existence", None)
 """Only ``DELETE`` writes it."""
 _EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
 _IGNORING_CONTENT: Final = frozenset(
     ("coalesce", "collect", "count", "elementid", "endnode", "head", "id", "last", "length")
 ) | {"nodes", "range", "relationships", "reverse", "size", "startnode", "tail", "type"}
+_WITH_ELEMENTS: Final = Kind.ELEMENT | Kind.PATH | Kind.LIST | Kind.MAP
 _CLAUSES_MAX: Final = 200
 """A longer subquery runs row by row, which keeps the analysis short."""
 
@@ -59,12 +62,15 @@ class Footprint:
     """The clause must get the rows of one input row at a time."""
     map_keys: set[_Resource] = field(default_factory=set, compare=False)
     """The keys that are read from untyped values, which Neo4j counts as reads of properties."""
+    sets_untyped: bool = field(default=False, compare=False)
+    """``FOREACH`` sets a property of an untyped item, which Neo4j counts as a write of all."""
 
     def add(self, *others: Footprint) -> Footprint:
         for other in others:
             self.reads |= other.reads
             self.writes |= other.writes
             self.map_keys |= other.map_keys
+            self.sets_untyped |= other.sets_untyped
             self.sought |= other.sought
             self.created |= other.created
             self.is_serial |= other.is_serial
@@ -85,7 +91,8 @@ class Footprint:
 
     def seems_seen_by(self, other: Footprint) -> bool:
         """Like :meth:`is_seen_by`, as Neo4j decides it."""
-        return self.is_seen_by(other) or _overlap(self.writes, other.map_keys)
+        writes = self.writes | _PROPERTIES if self.sets_untyped else self.writes
+        return self.is_seen_by(other) or _overlap(writes, other.reads | other.map_keys)
 
     def overwrites(self, other: Footprint) -> bool:
         """Return True if both may write the same property or label of an element."""
@@ -112,6 +119,9 @@ class Dependencies:
         """True for a slot that cannot contain an element, such as an item of a parameter."""
         self._unwound: set[int] = set()
         """Neo4j knows no type for these, since it turns a literal list into a parameter."""
+        self._untyped_lists: set[int] = set()
+        self._untyped_items: set[int] = set()
+        """The variables of ``FOREACH`` over such lists."""
         if query.writes:
             self._trace(operators_of(query))
 
@@ -236,10 +246,14 @@ class Dependencies:
                     self._is_data.update((slot, True) for slot, _ in clause.yields)
                 case bound_tree.Foreach():
                     self._assign(clause.slot, clause.source)
+                    if self._is_untyped_list(clause.source):
+                        self._untyped_items.add(clause.slot)
                     self._trace(clause.clauses)
                 case bound_tree.Projection():
                     for slot, value in (*clause.values, *clause.aggregates, *clause.results):
                         self._assign(slot, value)
+                        if self._is_untyped_list(value):
+                            self._untyped_lists.add(slot)
                 case bound_tree.CallSubquery():
                     self._trace(operators_of(clause.query))
 
@@ -255,7 +269,24 @@ class Dependencies:
                 return self._has_element_parameters
             case tree.Property(Slot(slot)) if self._kinds[slot] in (Kind.NODE, Kind.RELATIONSHIP):
                 return False
+            case tree.Call(name) if name in FUNCTIONS:
+                gives_data = (
+                    name in ("keys", "labels") or not FUNCTIONS[name].gives & _WITH_ELEMENTS
+                )
+                return not gives_data and self._gets_elements(value)
+            case tree.Call():
+                pass
+            case _ if not kind(value, self._info) & _WITH_ELEMENTS:
+                return False
         return isinstance(value, Nested) or any(map(self._has_elements, value.parts()))
+
+    def _gets_elements(self, call: tree.Call) -> bool:
+        function = FUNCTIONS.get(call.name)
+        return any(
+            (function is None or function.kind_at(index) & _WITH_ELEMENTS)
+            and self._has_elements(argument)
+            for index, argument in enumerate(call.arguments)
+        )
 
     # Footprints
 
@@ -331,6 +362,9 @@ class Dependencies:
             case SetProperty(subject, key, value):
                 found = self._of_values([subject, key, value])
                 found.writes = self._properties(subject, _name_in(key))
+                found.sets_untyped = (
+                    isinstance(subject, Slot) and subject.index in self._untyped_items
+                )
             case SetProperties(subject, tree.MapOf(keys) as value, replace=False):
                 found = self._of_values([subject, value])
                 found.writes = {it for key in keys for it in self._properties(subject, key)}
@@ -346,7 +380,7 @@ class Dependencies:
             if isinstance(part, Nested):
                 found.add(self._of_clauses(operators_of(part.query))).is_serial = True
             found.reads |= self._read_by(part)
-            if (lookup := self._lookup(part)) and self._is_untyped(lookup[0]):
+            if (lookup := self._lookup(part)) and self._seems_property(*lookup):
                 key = lookup[1]
                 found.map_keys |= {("node property", key), ("relationship property", key)}
         return found
@@ -360,10 +394,24 @@ class Dependencies:
                 return (subject, _name_in(index)) if kind(index, self._info) & Kind.STRING else None
         return None
 
-    def _is_untyped(self, value: Expression) -> bool:
-        if isinstance(value, Slot):
-            return self._kinds[value.index] is Kind.ANY or value.index in self._unwound
-        return isinstance(value, tree.Property | tree.Subscript)
+    def _seems_property(self, subject: Expression, key: str | None) -> bool:
+        """With a computed key, a parameter or a function's result is more likely to be a list."""
+        if isinstance(subject, Slot):
+            return self._kinds[subject.index] is Kind.ANY or subject.index in self._unwound
+        if isinstance(subject, tree.Property | tree.Subscript):
+            return True
+        return key is not None and kind(subject, self._info) is Kind.ANY
+
+    def _is_untyped_list(self, value: Expression) -> bool:
+        """Return True if Neo4j cannot tell that the items of a list are elements."""
+        match value:
+            case Slot(slot):
+                return slot in self._untyped_lists
+            case tree.ListOf(items):
+                return not items or any(map(self._is_untyped_list, items))
+            case tree.Case(_, _, results, otherwise):
+                return any(map(self._is_untyped_list, filter(None, (*results, otherwise))))
+        return isinstance(value, Nested | tree.Property | tree.Parameter)
 
     def _read_by(self, part: Expression) -> set[_Resource]:
         if lookup := self._lookup(part):
@@ -372,10 +420,10 @@ class Dependencies:
             case tree.MapProjection(subject, True) | tree.Call("keys" | "properties", [subject]):
                 return self._properties(subject, None)
             case tree.HasLabels(_, labels):
-                return {("label", name) for name in labels.names("all") or (None,)}
+                return {("label", name) for name in _labels_in(labels)}
             case tree.HasDynamicLabels() | tree.Call("labels"):
                 return {("label", None)}
-            case tree.Call(name) if self._has_elements(part):
+            case tree.Call(name) if self._gets_elements(part):
                 return {_EXISTENCE} if name in _IGNORING_CONTENT else set(_CONTENT)
         return set()
 
@@ -398,6 +446,13 @@ def _commute(footprints: Iterable[Footprint]) -> bool:
             return False
         earlier.add(one)
     return True
+
+
+def _labels_in(labels: tree.Labels | str) -> set[str | None]:
+    """Return the labels that an expression tests. ``%`` has no terms, and tests all."""
+    if isinstance(labels, str):
+        return {labels}
+    return set[str | None]().union(*map(_labels_in, labels.terms)) or {None}
 
 
 def _name_in(key: Expression) -> str | None:

@@ -97,6 +97,18 @@ CASES = {
         f"CALL () {{ {BOTH} SET x.v = r.t SET y.v = r.t }} IN TRANSACTIONS",
         [10, 20, 20],
     ),
+    "a function of a type": (
+        BOTH + "MATCH (y)-[port]->() SET x.v = r.t SET y.v = size(toLower(type(port)))",
+        [10, 20, 4],
+    ),
+    "a choice of labels": (
+        PAIRS
+        + """MATCH (x:Host {i: r.a}) SET x:Busy WITH r MATCH (y:Host|Proxy {i: r.b}) REMOVE y:Busy
+        WITH count(*) AS done MATCH (h:Busy) SET h.v = 1""",
+        [1, 1, 0],
+    ),
+    "an item of a parameter": (BOTH + "SET x.v = r.t SET y.v = $list[r.a]", [10, 20, 7]),
+    "a list of nodes": (BOTH + "SET x.v = r.t FOREACH (n IN [y] | SET n.v = 1)", [10, 20, 1]),
     # A read between the clauses, or a sort, makes each run for all rows.
     "a read of the property": (BOTH + "SET x.v = r.t SET y.v = coalesce(y.v, 0) + 1", [10, 21, 1]),
     "a key of the same name": (
@@ -105,6 +117,19 @@ CASES = {
     ),
     "a map after a lookup": (f"{COLUMNS}SET x.v = t SET y = {{i: b}}", [10, 0, 0]),
     "a key beside a map": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 0, 0]),
+    "a key of a parameter": (BOTH + "SET x.v = r.t SET y.v = $map.v", [10, 1, 1]),
+    "a key of a function's result": (BOTH + "SET x.v = r.t SET y.v = head([$map]).v", [10, 1, 1]),
+    **{
+        f"untyped items of {items}": (
+            f"{BOTH}SET x.v = r.t FOREACH (n IN {items} | SET n.v = 1)",
+            [10, 1, 1],
+        )
+        for items in (
+            "[(y)-->() | y]",
+            "COLLECT { MATCH (y) RETURN y }",
+            "CASE WHEN y IS NULL THEN [] ELSE [y] END",
+        )
+    },
     "a second merge": (
         PAIRS + "MERGE (x:Host {i: r.a}) SET x.v = r.t MERGE (y:Host {i: r.b}) SET y.v = r.t",
         [10, 10, 20],
@@ -128,7 +153,7 @@ async def node(running):
 
 @pytest.mark.parametrize(("statement", "values"), CASES.values(), ids=CASES)
 async def test_the_last_row_wins_unless_a_read_separates_the_clauses(node, statement, values):
-    await rows_of(node, statement)
+    await rows_of(node, statement, list=[5, 6, 7], map={"v": 1})
     assert await value_of(node, VALUES) == values
 
 
