@@ -8,7 +8,7 @@ predicates.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import (
@@ -137,9 +137,19 @@ class NewRelationship:
     """The expression of ``:$(…)``, if there is one; ``type`` is then empty."""
 
 
+class GroupMember(NamedTuple):
+    """The place of a clause in a write group (``logical/write_order.py``)."""
+
+    key: int
+    """A slot that identifies the group."""
+    position: Slot
+    """The position of the clause's input row."""
+    is_first: bool
+
+
 @dataclass(slots=True)
 class Clause:
-    pass
+    group: GroupMember | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True)
@@ -223,6 +233,8 @@ class Projection(Clause):
     """No ``SKIP`` asks for the order of ``ties``, so it is worth only a little work."""
     row_number: int | None = None
     """The slot in which it numbers its rows."""
+    peers: list[Expression] = field(default_factory=list)
+    """Consecutive rows in which these are equal get the same ``row_number``."""
 
     @property
     def is_grouping(self) -> bool:

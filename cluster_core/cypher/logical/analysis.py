@@ -71,6 +71,7 @@ def expressions_of(operator: Operator) -> list[Expression]:
                 *(value for _, value in (*keys, *operator.aggregates, *operator.results)),
                 *(key.expression for key in operator.order),
                 *map(Slot, operator.ties),
+                *operator.peers,
                 operator.skip,
                 operator.limit,
             ]
@@ -82,7 +83,8 @@ def expressions_of(operator: Operator) -> list[Expression]:
             found = [rows, concurrency, retry_s]
         case _:
             found = list(_in_write(operator))
-    return [expression for expression in found if expression is not None]
+    position = operator.group and operator.group.position
+    return [expression for expression in (*found, position) if expression is not None]
 
 
 def _in_graph(graph: Graph) -> list[Expression]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Projection
 from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.functions.positions import FIRST_POSITION
 from cluster_core.cypher.logical.analysis import expressions_of, is_pure, is_volatile, slots_read
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.parser.clauses import SetProperties
@@ -93,7 +94,7 @@ def _on_projected(projection: Projection, output: Demand) -> Demand:
         for _, call in projection.aggregates:
             if call.name == "min":
                 demand = _minimizing(demand, call.arguments[0])
-            elif call.distinct or call.name == "max":
+            elif call.distinct or call.name in ("max", FIRST_POSITION):
                 demand = _reading(demand, call.arguments)
             else:
                 return _reading(Demand(), [*keys, *(it for _, it in projection.aggregates)])
@@ -102,7 +103,7 @@ def _on_projected(projection: Projection, output: Demand) -> Demand:
         keys += map(Slot, projection.ties)
         return _reading(Demand(distinct=True), keys) if projection.distinct else Demand()
     later = _reading(output, (key.expression for key in projection.order))
-    later = _reading(later, map(Slot, projection.ties))
+    later = _reading(later, (*map(Slot, projection.ties), *projection.peers))
     assert later.slots is not None
     computed = dict(projection.computed)
     demand = replace(later, slots=later.slots.difference(computed))

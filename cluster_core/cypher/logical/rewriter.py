@@ -22,6 +22,7 @@ from cluster_core.cypher.logical.demand import Demand, demand_at_end
 from cluster_core.cypher.logical.fallibility import can_raise
 from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query
 from cluster_core.cypher.logical.paging import stabilize_pages
+from cluster_core.cypher.logical.row_positions import add_row_positions
 from cluster_core.cypher.logical.rules import RULES
 
 __all__ = ["rewrite"]
@@ -36,6 +37,7 @@ def rewrite(query: Query, info: StatementInfo, known: Assumptions) -> None:
         _apply(_isolate_guards, context)
     for rule in RULES.values():
         _apply(rule, context)
+    add_row_positions(query, info)
     _count_uses(query, info)
 
 

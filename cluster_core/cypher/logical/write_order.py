@@ -4,7 +4,8 @@ Each write clause runs for all rows before the next one starts. Neo4j instead ta
 all clauses, unless a read conflicts with a write; it then separates the two with an ``Eager``
 operator. The results differ only where two clauses write the same property or label, with no such
 barrier between them. Those clauses form a *write group*, and
-:mod:`~cluster_core.cypher.runtime.operators.row_order` resolves their writes.
+:mod:`~cluster_core.cypher.runtime.operators.row_order` resolves their writes, by the positions
+of their rows (``row_positions.py``).
 
 Neo4j puts the barrier where it expects the fewest rows, and else as late as it can. Here it
 precedes the later of the two clauses, or an ``UNWIND`` or ``LOAD CSV`` between them. Neo4j also
@@ -20,7 +21,6 @@ from itertools import compress, pairwise
 from cluster_core.cypher.binder.bound_tree import (
     CallSubquery,
     Clause,
-    Foreach,
     LoadCsv,
     Projection,
     Unwind,
@@ -32,15 +32,8 @@ __all__ = ["write_groups"]
 
 
 def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Iterator[list[Clause]]:
-    """Yield the write groups of a sequence of clauses, and those of its subqueries."""
-    writing = list(filter(writes, clauses))
-    for clause in writing:
-        if isinstance(clause, Foreach):
-            yield from write_groups(clause.clauses, dependencies)
-        elif isinstance(clause, CallSubquery):
-            for branch in clause.query.branches:
-                yield from write_groups(branch, dependencies)
-    if len(writing) < 2:
+    """Yield the write groups of a sequence of clauses, without those of its subqueries."""
+    if sum(map(writes, clauses)) < 2:
         return
     footprints = list(map(dependencies.of_clause, clauses))
     for begin, end in pairwise(_barriers(clauses, footprints)):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, cast
 
-from cluster_core.cypher.binder.bound_tree import Clause, Link, Nested
+from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.logical.demand import Demand
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
@@ -78,10 +78,6 @@ class Statement:
     """The slots at which patterns start by searching the cache, other than by a unique key."""
     anchor: int | None = None
     """In a fragment, the slot at which its pattern must start."""
-    group_starts: dict[int, int] = field(default_factory=dict)
-    """For each clause of a write group, the first clause of that group; both by ``id()``."""
-    number_slots: dict[int, int] = field(default_factory=dict)
-    """The :attr:`RowOrder.slot` of each such clause that has been planned."""
     end_uses: Counter[int] = field(default_factory=Counter)
     """Those of the :attr:`uses` that only make a node the end of a new relationship."""
 
@@ -128,12 +124,6 @@ class Statement:
     def slot(self) -> int:
         self.width += 1
         return self.width - 1
-
-    def row_order_of(self, clause: Clause) -> RowOrder | None:
-        if (first := self.group_starts.get(id(clause))) is None:
-            return None
-        slot = self.number_slots[id(clause)] = self.slot()
-        return RowOrder(slot, self.number_slots[first])
 
     def order_tag(self) -> int | None:
         """Return a free slot if an operator must keep the order of its input rows."""

@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
+from cluster_core.cypher.functions.positions import POSITION_AGGREGATES
 from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
@@ -21,12 +22,14 @@ from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting
 from cluster_core.cypher.runtime.operators.identities import Tie
+from cluster_core.cypher.runtime.operators.row_order import DenseRank
 from cluster_core.cypher.values import Kind
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]
 
 _LIMIT_UNKNOWN: Final = 100
+_INTERNAL_AGGREGATES: Final = PHASE_AGGREGATES | POSITION_AGGREGATES
 
 
 def demand_of(projection: Projection, graph: Graph, general: Demand) -> Demand:
@@ -107,12 +110,15 @@ def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply
             )
     _window(projection, builder, supply)
     if (number := projection.row_number) is not None:
-        _number_rows(number, builder)
+        _number_rows(number, projection.peers, builder)
 
 
-def _number_rows(slot: int, builder: PlanBuilder) -> None:
+def _number_rows(slot: int, peers: list[Expression], builder: PlanBuilder) -> None:
     statement = builder.statement
-    if (segment := statement.segment_slots.get(slot)) is None:
+    stage: partial[Any]
+    if peers:
+        stage = partial(DenseRank, [evaluator_of(peer, builder) for peer in peers], slot)
+    elif (segment := statement.segment_slots.get(slot)) is None:
         stage = partial(paging.RowNumbers, statement.slot(), VECTOR_ROWS, 1, number_slot=slot)
     else:
         stage = partial(paging.RowNumbers, segment, _LIMIT_UNKNOWN, LIST_ITEMS, number_slot=slot)
@@ -153,7 +159,7 @@ def _aggregation(call: Call, builder: PlanBuilder, supply: Supply) -> aggregatio
         assert isinstance(call.arguments[0], Slot)
         return aggregation.Union(call.arguments[0].index)
     arguments = [evaluator_of(argument, builder) for argument in call.arguments]
-    function = PHASE_AGGREGATES.get(call.name) or ALL_AGGREGATES[call.name]
+    function = _INTERNAL_AGGREGATES.get(call.name) or ALL_AGGREGATES[call.name]
     return aggregation.AggregateCall(function, arguments, call.distinct, call.start)
 
 

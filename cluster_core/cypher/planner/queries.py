@@ -18,7 +18,6 @@ from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.operators import Deduplicate
-from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -52,6 +51,7 @@ from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
+from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.uncorrelated import SharedSubplan, SharedValue
 from cluster_core.cypher.store import GraphStatistics
@@ -169,8 +169,6 @@ def _builder(
     )
     for branch in query.branches if query.writes else ():
         statement.end_uses.update(end_references(branch))
-        for group in write_groups(branch, statement.dependencies):
-            statement.group_starts.update(dict.fromkeys(map(id, group), id(group[0])))
     return PlanBuilder(statement, feeds_writes=query.writes)
 
 
@@ -221,7 +219,8 @@ def _in_turn(
     supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         supplied, supply = supply, Supply()
-        builder.row_order = builder.statement.row_order_of(clause)
+        group = clause.group
+        builder.row_order = group and RowOrder(group.key, group.position.index, group.is_first)
         if isinstance(clause, bound_tree.Projection):
             plan_projection(clause, builder, supplied)
         elif isinstance(clause, bound_tree.CallSubquery):

@@ -1,48 +1,57 @@
 """Last-writer-wins by row, among the clauses of a write group (``logical/write_order.py``).
 
-The clauses still run one after the other, each for all rows. Each numbers its input rows, and a row
-inherits the numbers of those that it stems from. A write is stamped with its clause and that
-number. A later clause leaves the property or label alone for a row that stems from an earlier
-input of the stamping clause: row by row, that write would have come first.
+The clauses still run one after the other, each for all rows. A write is stamped with the position
+of its row (``functions/positions.py``). A later clause leaves a property or label alone if a later
+row has stamped it: row by row, its own write would have come first. Among tied rows the later
+clause wins, in whatever order they arrive.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-from cluster_core.cypher.runtime.context import ExecutionContext, Row, Rows
+import numpy as np
+
+from cluster_core.cypher.comparison import sort_key
+from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.context import ExecutionContext, Row
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
+from cluster_core.cypher.runtime.vectors import Numbers
 from cluster_core.cypher.values import Element
 from cluster_core.graph.model.values import Value
 
-__all__ = ["RowOrder"]
+__all__ = ["DenseRank", "RowOrder"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
-_Stamps: TypeAlias = dict[_Key, tuple[int, int]]
-"""The slot of the clause that wrote each key of an element, and the number of its row."""
+_Indexes: TypeAlias = dict[tuple[int, ...], int]
+"""An index in each of some sequences. A sequence is known by the start of its rows' positions."""
+_Stamps: TypeAlias = dict[_Key, _Indexes]
+"""The latest rows that have written each key of an element."""
 
 
 class RowOrder(NamedTuple):
     """The place of a clause in its write group."""
 
+    group: int
+    """The key of the group's stamps in ``run.subqueries``."""
     slot: int
-    """Holds the number of the clause's input row."""
-    first_slot: int
-    """The ``slot`` of the group's first clause, and the key of its stamps in ``run.subqueries``."""
+    """Holds the position of the clause's input row."""
+    is_first: bool
 
-    def number(self, run: ExecutionContext, rows: Rows) -> None:
-        if self.slot == self.first_slot:
-            run.subqueries[self.slot] = {}
-        for number, row in enumerate(rows):
-            row[self.slot] = number
+    def begin(self, run: ExecutionContext) -> None:
+        if self.is_first:
+            run.subqueries[self.group] = {}
 
     def labels(
         self, run: ExecutionContext, row: Row, node: Element, names: Iterable[str]
     ) -> list[str]:
         """Stamp and return the labels that no later row has set or removed."""
-        stamps = self._stamps(run, node)
-        return [name for name in names if self._stamp(stamps, (name,), row)]
+        stamps, own = self._stamps(run, node), self._indexes(row)
+        return [name for name in names if _stamp(stamps, (name,), own)]
 
     def properties(
         self,
@@ -57,30 +66,62 @@ class RowOrder(NamedTuple):
 
         Writing those again changes nothing, but counts as the operation that it stands for.
         """
-        stamps, current = self._stamps(run, element), element.current_properties()
-        if _is_later(stamps, None, row):
+        stamps, own = self._stamps(run, element), self._indexes(row)
+        current = element.current_properties()
+        if _is_later(stamps, None, own):
             return current if replaces else {name: current.get(name) for name in given}
         if replaces:
-            self._stamp(stamps, None, row)
-            later = [name for name in stamps if type(name) is str and _is_later(stamps, name, row)]
+            _stamp(stamps, None, own)
+            later = [name for name in stamps if type(name) is str and _is_later(stamps, name, own)]
         else:
-            later = [name for name in given if not self._stamp(stamps, name, row)]
+            later = [name for name in given if not _stamp(stamps, name, own)]
         return given | {name: current.get(name) for name in later} if later else given
 
     def _stamps(self, run: ExecutionContext, element: Element) -> _Stamps:
-        by_element: dict[Element, _Stamps] = run.subqueries[self.first_slot]
+        by_element: dict[Element, _Stamps] = run.subqueries[self.group]
         return by_element.setdefault(element, {})
 
-    def _stamp(self, stamps: _Stamps, key: _Key, row: Row) -> bool:
-        """Return False, and keep the stamp, if a later row has written ``key``."""
-        if _is_later(stamps, key, row):
-            return False
-        stamps[key] = self.slot, row[self.slot]
-        return True
+    def _indexes(self, row: Row) -> _Indexes:
+        position = tuple(row[self.slot])
+        return {position[:place]: position[place] for place in range(1, len(position), 2)}
 
 
-def _is_later(stamps: _Stamps, key: _Key, row: Row) -> bool:
-    if (stamp := stamps.get(key)) is None:
+def _stamp(stamps: _Stamps, key: _Key, own: _Indexes) -> bool:
+    """Return False, and keep the stamp, if a later row has written ``key``."""
+    if _is_later(stamps, key, own):
         return False
-    slot, number = stamp
-    return bool(number > row[slot])
+    stamps.setdefault(key, {}).update(own)
+    return True
+
+
+def _is_later(stamps: _Stamps, key: _Key, own: _Indexes) -> bool:
+    if (latest := stamps.get(key)) is None:
+        return False
+    return any(latest.get(sequence, index) > index for sequence, index in own.items())
+
+
+@dataclass
+class DenseRank(BatchStage):
+    """Numbers sorted rows. Those with equal keys share a number."""
+
+    by_row = False
+    by_outer_row = True
+
+    keys: list[Evaluator]
+    slot: int
+    rank: int = 0
+    last: object = None
+
+    def expressions(self) -> list[Evaluator]:
+        return self.keys
+
+    async def accept(self, batch: Batch) -> Batches:
+        columns = [(await key.vector(self.run, batch)).values() for key in self.keys]
+        ranks = np.empty(len(batch), np.int64)
+        for place, values in enumerate(zip(*columns, strict=True)):
+            key = list(map(sort_key, values))
+            self.rank += key != self.last
+            ranks[place], self.last = self.rank, key
+            await self.run.spend(len(values))
+        batch.set(self.slot, Numbers(ranks))
+        yield batch

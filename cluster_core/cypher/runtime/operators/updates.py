@@ -349,12 +349,12 @@ class OrderedStage(BlockingStage):
     def restore_order(self) -> None:
         """Sort the rows by input row, since a scan or an expansion may have interleaved them.
 
-        In a write group, also number them.
+        In a write group, also start its stamps.
         """
         if self.order_slot is not None:
             self.rows.sort(key=itemgetter(self.order_slot))
         if self.row_order is not None:
-            self.row_order.number(self.run, self.rows)
+            self.row_order.begin(self.run)
 
 
 @dataclass

@@ -1,0 +1,152 @@
+"""Only the text orders the rows of a write group, so CIDs never decide what it stores."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from random import Random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+from tests.seeds import reported_seed
+from tests.simulation.harness.eager_cache import eager_cache
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+CHAIN = """UNWIND range(1, $length) AS i CREATE (n:N {i: i, odd: i % 2, same: 0})
+    WITH collect(n) AS made UNWIND range(1, $length - 1) AS i
+    WITH made[i - 1] AS a, made[i] AS b CREATE (a)-[:T]->(b)"""
+VALUES = "MATCH (n:N) WITH n ORDER BY n.i RETURN collect(coalesce(n.v, 0))"
+HOP = "MATCH (p:N)-[:T]->(c)"
+LOOKUP = "MATCH (p:N {i: i})-[:T]->(c)"
+LISTED = f"UNWIND range(1, 99) AS i {LOOKUP}"
+AGAIN = "WITH collect(p) AS parents UNWIND parents AS p MATCH (p)-[:T]->(c)"
+
+TIED = [
+    HOP,
+    f"{HOP} WITH * ORDER BY p.same",
+    f"{HOP} WITH * ORDER BY p",
+    f"{HOP} WITH *, elementId(p) AS id ORDER BY id",
+    f"UNWIND [1, 2] AS copy {HOP}",
+    f"{HOP} UNWIND range(1, p.i % 3 + 1) AS copy",
+    f"{HOP} WITH DISTINCT p, c",
+    f"{HOP} UNWIND [1, 2] AS copy WITH p, c, count(*) AS copies",
+    f"MATCH (n:N) UNWIND [n.i, n.i + 1] AS i WITH DISTINCT i {LOOKUP}",
+    f"{HOP} {AGAIN}",
+    f"{HOP} WITH * ORDER BY p.odd {AGAIN}",
+    f"UNWIND [1] AS once {HOP} {AGAIN}",
+    f"{HOP} WITH collect(p.i) AS ids UNWIND range(1, size(ids)) AS k WITH ids[k - 1] AS i {LOOKUP}",
+    f"UNWIND COLLECT {{ MATCH (n:N) RETURN n.i }} AS i {LOOKUP}",
+    f"CALL () {{ {HOP} RETURN p, c ORDER BY p.same }}",
+    f"CALL () {{ MATCH (n:N) RETURN collect(n.i) AS ids }} UNWIND ids AS i {LOOKUP}",
+    f"CALL () {{ {HOP} RETURN p, c UNION {HOP} RETURN p, c }}",
+]
+ORDERED = [
+    LISTED,
+    f"{HOP} WITH * ORDER BY p.i",
+    f"{HOP} WITH * ORDER BY p.same, p.i, p",
+    f"{LISTED} WITH * ORDER BY p.same",
+    f"MATCH (n:N) WHERE n.i < 3 {LISTED}",
+    f"{LISTED} WITH DISTINCT p, c",
+    f"{LISTED} MATCH (n:N) WHERE n.i < 3 WITH p, c, count(n) AS others",
+    f"MATCH (n:N {{i: 1}}) {LISTED} WITH n, p, c, count(*) AS copies",
+    f"{LISTED} {AGAIN}",
+    f"{LISTED} MATCH (n:N) WHERE n.i < 3 {AGAIN.replace('collect(', 'collect(DISTINCT ')}",
+    f"{HOP} WITH * ORDER BY p.i {AGAIN}",
+    f"{LISTED} WITH collect(i) AS ids WITH ids, count(*) AS lists UNWIND ids AS i {LOOKUP}",
+    f"MATCH (n:N) WITH collect(n.i) AS ids UNWIND apoc.coll.sort(ids) AS i {LOOKUP}",
+    f"UNWIND COLLECT {{ MATCH (n:N) RETURN n.i ORDER BY n.i }} AS i {LOOKUP}",
+    f"CALL () {{ {HOP} RETURN p, c ORDER BY p.i }}",
+    f"UNWIND range(0, 99) AS k OPTIONAL CALL (k) {{ UNWIND [k] AS i {LOOKUP} RETURN p, c }}",
+    f"""CALL () {{ WITH 1 AS i {LOOKUP} RETURN p, c
+        UNION ALL UNWIND range(2, 99) AS i {LOOKUP} RETURN p, c }}""",
+]
+PARTLY_ORDERED = [
+    f"{HOP} WITH * ORDER BY p.i / 3",
+    f"{HOP} WITH * ORDER BY p.odd, id(p)",
+    "UNWIND [1, 0] AS odd MATCH (p:N {odd: odd})-[:T]->(c)",
+    "UNWIND [1, 0] AS odd MATCH (p:N {odd: odd})-[:T]->(c) WITH DISTINCT p, c",
+    f"MATCH (n:N) UNWIND [n.i + 1, n.i] AS i {LOOKUP}",
+    "CALL db.labels() YIELD label MATCH (p:$(label))-[:T]->(c)",
+]
+WRITES = [
+    "SET @.v = #",
+    "SET @ += {v: #}",
+    "REMOVE @.v",
+    "SET @:Marked",
+    "REMOVE @:Marked",
+    "FOREACH (_ IN range(1, p.i % 3) | SET @.v = #)",
+    "WITH * CALL (@) { SET @.v = # }",
+]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["store", "cache"])
+async def node(request):
+    on_cache = request.param == "cache"
+    with eager_cache(patience_s=30, for_writes=True) if on_cache else nullcontext():
+        async with single_node(ClusterConfig(partition_count=2)) as node:
+            yield node
+
+
+async def run_on_new_chain(node, statement, length):
+    await rows_of(node, "MATCH (n) DETACH DELETE n")
+    await rows_of(node, CHAIN, length=length)
+    await rows_of(node, statement)
+
+
+@pytest.mark.parametrize("rows", TIED)
+async def test_among_tied_rows_the_later_clause_wins(node, rows):
+    await run_on_new_chain(node, f"{rows} SET p.v = 1 SET c.v = 2", 12)
+    assert await value_of(node, VALUES) == [1] + [2] * 11
+
+
+@pytest.mark.parametrize("rows", ORDERED)
+async def test_among_ordered_rows_the_later_row_wins(node, rows):
+    await run_on_new_chain(node, f"{rows} SET p.v = 1 SET c.v = 2", 12)
+    assert await value_of(node, VALUES) == [1] * 11 + [2]
+
+
+async def test_a_sort_orders_only_the_rows_whose_keys_differ(node):
+    await run_on_new_chain(node, f"{HOP} WITH * ORDER BY p.i / 3 SET p.v = 1 SET c.v = 2", 8)
+    assert await value_of(node, VALUES) == [1, 2, 1, 2, 2, 1, 2, 2]
+
+
+@pytest.mark.parametrize(
+    "rows", ["MATCH (p:N)", "MATCH (n:N) WITH collect(n) AS nodes UNWIND nodes AS p"]
+)
+async def test_each_tied_row_keeps_the_order_of_its_own_list(node, rows):
+    statement = f"""{rows} UNWIND [1, 2] AS step
+        FOREACH (_ IN CASE step WHEN 2 THEN [1] END | SET p.v = 2)
+        FOREACH (_ IN CASE step WHEN 1 THEN [1] END | SET p.v = 1)"""
+    await run_on_new_chain(node, statement, 5)
+    assert await value_of(node, VALUES) == [2] * 5
+
+
+@pytest.mark.parametrize(
+    ("limit", "values"),
+    [(1, [1, 2, 1, 1, 1, 0]), (3, [1, 1, 1, 2, 1, 0]), (100, [1, 1, 1, 1, 1, 2])],
+)
+async def test_the_row_that_reaches_a_limit_follows_all_earlier_writes(node, limit, values):
+    await run_on_new_chain(node, f"{LISTED} SET p.v = 1 WITH * LIMIT {limit} SET c.v = 2", 6)
+    assert await value_of(node, VALUES) == values
+
+
+async def test_equal_graphs_with_different_cids_store_equal_results(node):
+    random = Random(reported_seed())
+    state = "MATCH (n:N) WITH n ORDER BY n.i RETURN collect([n.v, n:Marked]), collect(elementId(n))"
+    for rows in PARTLY_ORDERED + random.sample(TIED + ORDERED, 6):
+        writes = (
+            random.choice(WRITES).replace("@", subject).replace("#", str(value))
+            for value, subject in enumerate(random.sample("ppcc", 4))
+        )
+        statement, length = f"{rows} {' '.join(writes)}", random.choice([9, 40])
+        outcomes = []
+        for _ in range(2):
+            await run_on_new_chain(node, statement, length)
+            outcomes += await rows_of(node, state)
+        (first, first_ids), (second, second_ids) = outcomes
+        assert set(first_ids).isdisjoint(second_ids)
+        assert first == second, statement
