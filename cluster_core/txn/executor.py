@@ -4,6 +4,9 @@ A single-partition operation becomes one log entry, shared with everything else 
 the same event-loop turn. A multi-partition operation uses two-phase commit
 (``two_phase_commit.py``). Both kinds pass through here, up to a whole batch at a time, so that a
 batch shares log entries and network frames.
+
+Operations that change or delete the same entity take effect in their order. Whenever one is put
+off, by a lock, a claim or its own two-phase commit, the later ones are *held back* until it ends.
 """
 
 from __future__ import annotations
@@ -27,7 +30,9 @@ from cluster_core.errors import (
     InternalError,
     KeyMoved,
     KotobaError,
+    OutcomeUnknown,
     RetryError,
+    Unavailable,
 )
 from cluster_core.graph.evaluation.decompose import decompose
 from cluster_core.graph.evaluation.evaluate import evaluate
@@ -47,6 +52,7 @@ from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
 from cluster_core.graph.model.work import record_work
 from cluster_core.graph.requests.operations import (
     CreateNode,
+    DeleteEdge,
     DeleteNode,
     Operation,
     OperationResult,
@@ -76,7 +82,7 @@ from cluster_core.txn.participant import LocksHeld, wait_or_die_for
 from cluster_core.txn.read_validation import blocking_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
-__all__ = ["Executor"]
+__all__ = ["Executor", "behind_undecided"]
 
 _RECORD_WORK_PER_JOB: Final = 2
 JOBS_PER_TURN: Final = 500
@@ -97,6 +103,7 @@ _SEEK_ENTRIES: Final = 10
 """Starting a scan takes as long as reading this many entries."""
 
 _LATE: Final = "another transaction holds a conflicting lock; try again"
+_OF_STORED_ENTITY: Final = (UpdateNode, UpdateEdge, DeleteNode, DeleteEdge)
 
 
 class _Begun(Enum):
@@ -121,6 +128,7 @@ class _Job:
         "blocked_by",
         "claims",
         "error",
+        "follows",
         "item",
         "owner",
         "result",
@@ -141,11 +149,44 @@ class _Job:
         self.claims: EdgeClaims | None = None
         self.owner = 0
         """The number of the claimant that has acquired what another transaction had locked."""
+        self.follows: _Job | None = None
+        """The earlier job on the same entity that holds this one back."""
+
+    def resume(self) -> bool:
+        """Return True if this job may run, now that the one that held it back has ended.
+
+        If that one will be tried again, by this server or by the client, this one shares its fate.
+        """
+        assert self.follows is not None
+        error, self.follows = self.follows.error, None
+        if isinstance(error, OutcomeUnknown):
+            self.error = behind_undecided()
+        elif _is_temporary(error):
+            self.error = error
+        return self.error is None
 
     def outcome(self) -> OperationResult | KotobaError:
         if self.error is not None:
             return self.error
         return self.result or InternalError("an operation ended without an outcome")
+
+
+class _Postponed:
+    """The first job of a pass that was put off, for each stored entity."""
+
+    __slots__ = ("by_entity",)
+
+    def __init__(self) -> None:
+        self.by_entity: dict[Digest, _Job] = {}
+
+    def add(self, job: _Job) -> None:
+        if isinstance(operation := job.item.operation, _OF_STORED_ENTITY):
+            self.by_entity.setdefault(operation.digest, job)
+
+    def holds_back(self, job: _Job) -> bool:
+        if isinstance(operation := job.item.operation, _OF_STORED_ENTITY):
+            job.follows = self.by_entity.get(operation.digest)
+        return job.follows is not None
 
 
 class Executor:
@@ -173,7 +214,7 @@ class Executor:
     async def execute(
         self, items: Sequence[Item], deadline: float, *, durable_here: bool = False
     ) -> list[OperationResult | KotobaError]:
-        """Execute ``items`` independently, in order within each partition.
+        """Execute ``items`` independently, but those on one entity in order.
 
         An item whose home is not led here fails with NoLeader (certainly not executed). With
         ``durable_here``, a single-partition write is acknowledged once it is on this server's disk.
@@ -186,8 +227,10 @@ class Executor:
         return [job.outcome() for job in jobs]
 
     async def _run(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
-        late = await self._pass(jobs, deadline, durable_here)
-        await asyncio.gather(*(self._try_until(job, deadline, durable_here) for job in late))
+        while jobs:
+            late = await self._pass(jobs, deadline, durable_here)
+            await asyncio.gather(*(self._try_until(job, deadline, durable_here) for job in late))
+            jobs = [job for job in jobs if job.follows is not None and job.resume()]
 
     async def _run_blocked(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
         """Run the jobs again that a claim has blocked. They wait together, as one claimant."""
@@ -279,6 +322,7 @@ class Executor:
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
+        postponed = _Postponed()
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
@@ -290,7 +334,9 @@ class Executor:
                     await give_way(LOCK_HOLDERS)
                     unpaused = 0
                 async with pacer.step("batches", until) if until else nullcontext():
-                    begun_here = self._begin_group(group, portion, deadline, durable_here)
+                    begun_here = self._begin_group(
+                        group, portion, postponed, deadline, durable_here
+                    )
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work
         blocked = [job for job in jobs if job.blocked_by is not None]
@@ -328,6 +374,7 @@ class Executor:
         self,
         group: GroupId,
         jobs: list[_Job],
+        postponed: _Postponed,
         deadline: float,
         durable_here: bool,
     ) -> Awaitable[None]:
@@ -339,15 +386,21 @@ class Executor:
         except RetryError as error:
             for job in jobs:
                 job.error = error
+                postponed.add(job)
             return _nothing()
         written: list[_Job] = []
         confirming: list[_Job] = []
         for job in jobs:
+            if postponed.by_entity and postponed.holds_back(job):
+                continue
             begun = self._begin(job, replica, evaluation, draft)
             if begun is _Begun.WRITTEN:
                 written.append(job)
-            elif begun is _Begun.ANSWERED:
+                continue
+            if begun is _Begun.ANSWERED:
                 confirming.append(job)
+            if begun is not _Begun.ANSWERED or _is_temporary(job.error):
+                postponed.add(job)
         applied: Awaitable[object] | None = None
         if draft:
             proposed = applied = replica.propose(draft, deadline)
@@ -524,10 +577,19 @@ class Executor:
             job.error = None if transaction.again else transaction.error
 
 
+def behind_undecided() -> Unavailable:
+    """Return the error of an operation that was held back by one with an unknown outcome."""
+    return Unavailable("an earlier operation on this entity is undecided; try again")
+
+
 def _raised(outcome: OperationResult | KotobaError) -> OperationResult:
     if isinstance(outcome, KotobaError):
         raise outcome
     return outcome
+
+
+def _is_temporary(error: KotobaError | None) -> bool:
+    return isinstance(error, RetryError) or is_blocked(error)
 
 
 async def _nothing() -> None:

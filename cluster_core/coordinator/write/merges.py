@@ -4,12 +4,16 @@ A lookup may be stale by the time of the write. The write therefore locks the ke
 owner has changed or its index was dropped meanwhile. The lookup is then repeated until a write
 succeeds. Only definite failures are retried, because repeating a merge with an unknown outcome
 could overwrite another client's later write.
+
+Operations on one subject (``subject_of``) take effect in their order. A round leaves out those
+behind one that is not sent, or that is sent as a creation, which may turn out to be an update. The
+executor keeps the order of the rest.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -44,6 +48,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
     edge_update,
     node_creation,
     node_update,
+    subject_of,
     with_found,
 )
 from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
@@ -94,6 +99,7 @@ class _MergeState:
     """The execution state of one keyed operation."""
 
     asked: FindingOperation
+    subject: Hashable = None
     keys: list[UniqueKey] = field(default_factory=list)
     """Its unique keys, in the order of ``node_keys``."""
     edge: Digest = b""
@@ -107,6 +113,17 @@ class _MergeState:
     timeout_error: KotobaError = field(default_factory=lambda: Conflict(LATE))
     """The error to report at the deadline."""
     outcome: Outcome | None = None
+
+    def follow(self, earlier: _MergeState) -> None:
+        """Learn from an operation on the same subject, which has held this one back for a round.
+
+        If the client may repeat that one, this one fails too, since it would be overwritten.
+        """
+        outcome, self.timeout_error = earlier.outcome, earlier.timeout_error
+        if isinstance(outcome, RetryError):
+            self.outcome = outcome
+        elif isinstance(self.asked.operation, MergeEdge):
+            self.edge = outcome.digest if isinstance(outcome, OperationResult) else earlier.edge
 
 
 class Merges:
@@ -160,6 +177,7 @@ class Merges:
         for number, one in enumerate(tries, 1):
             if number % KEYS_PER_TURN == 0:
                 await give_way()
+            one.subject = subject_of(one.asked)
             try:
                 one.keys = await _keys_of(one.asked, finder, deadline)
             except KotobaError as error:
@@ -176,16 +194,24 @@ class Merges:
         owners = await self.owners.each([key for one in tries for key in one.keys], soon)
         sent: list[tuple[_MergeState, Item]] = []
         hindered: list[_MergeState] = []
+        undecided: dict[Hashable, _MergeState] = {}
+        held_back: list[_MergeState] = []
         for number, one in enumerate(tries, 1):
             if number % CREATIONS_PER_TURN == 0:
                 await give_way()
+            if one.subject is not None and one.subject in undecided:
+                held_back.append(one)
+                continue
             try:
-                sent.append((one, self._item(one, owners)))
+                sent.append((one, item := self._item(one, owners)))
+                if isinstance(item.operation, CreateNode | CreateEdge):
+                    undecided[one.subject] = one
             except CutOff as error:
                 one.outcome = error
             except RetryError as error:
                 one.timeout_error = error
                 hindered.append(one)
+                undecided[one.subject] = one
             except KotobaError as error:
                 one.outcome = error
         outcomes = await self._delivery.each([item for _, item in sent], eventual, deadline)
@@ -194,6 +220,8 @@ class Merges:
                 one.outcome = one.asked.answer(outcome)
             elif not _is_lookup_stale(one, item.operation, outcome):
                 one.outcome = outcome
+        for one in held_back:
+            one.follow(undecided[one.subject])
         await self._find_keys(hindered, deadline)  # an index may have been recreated
         return bool(sent)
 

@@ -7,7 +7,7 @@ fingerprints and must not change.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from hashlib import sha256
 from typing import Any, Final
 
@@ -44,6 +44,7 @@ __all__ = [
     "keyed_operation_fingerprint",
     "node_creation",
     "node_update",
+    "subject_of",
     "with_found",
     "with_refs",
 ]
@@ -216,20 +217,40 @@ def dependency_groups(
 ) -> list[list[tuple[int, FindingOperation]]]:
     """Split (position, operation) pairs into at most two groups that run one after the other.
 
-    An operation that refers to a key merged earlier in the batch waits for it, as for a ref.
+    An operation that refers to a key merged earlier in the batch waits for it, as for a ref. So
+    does a later merge of the node that such an operation changes.
     """
     if not any(one.keys for _, one in batch):
         return [list(batch)] if batch else []
-    merged: set[tuple[str | bytes, ...]] = set()
-    first, second = [], []
+    merged: set[Hashable] = set()
+    changed_later: set[Hashable] = set()
+    first: list[tuple[int, FindingOperation]] = []
+    second: list[tuple[int, FindingOperation]] = []
     for position, one in batch:
         if isinstance(one.operation, MergeNode):
-            merged.add(_identity(one.operation.node_key))
-        if merged and any(_identity(key) in merged for key in one.keys.values()):
-            second.append((position, one))
+            merged.add(subject := subject_of(one))
+            is_dependent = subject in changed_later
         else:
-            first.append((position, one))
+            is_dependent = bool(merged) and not merged.isdisjoint(map(_identity, one.keys.values()))
+            if is_dependent and "cid" in one.keys:
+                changed_later.add(subject_of(one))
+        (second if is_dependent else first).append((position, one))
     return [first, second] if second else [first]
+
+
+def subject_of(asked: FindingOperation) -> Hashable:
+    """Identify the entity that ``asked`` merges or changes. Return None for a plain creation.
+
+    The operations of a batch that have the same subject take effect in their order.
+    """
+    operation, named = asked.operation, asked.keys
+    if isinstance(operation, MergeNode):
+        return _identity(operation.node_key)
+    if isinstance(operation, MergeEdge):
+        source = _identity(named["source_cid"]) if "source_cid" in named else operation.source
+        target = _identity(named["target_cid"]) if "target_cid" in named else operation.target
+        return _identity(NodeKey(operation.label, operation.key)), source, target
+    return _identity(named["cid"]) if "cid" in named else getattr(operation, "digest", None)
 
 
 def _identity(named: NodeKey) -> tuple[str | bytes, ...]:
