@@ -365,7 +365,7 @@ class LimitConfig:
 
     The lowest default is about a million rows."""
     inflight_requests_max: int = _setting(4_096, Subject.CONCURRENCY)
-    """Maximum writes in flight; more get 503 overloaded."""
+    """Maximum writes in flight, and as many that wait for locks; more get 503 overloaded."""
     inflight_reads_max: int = _setting(256, Subject.CONCURRENCY)
     """Maximum concurrent queries at this server; more get 503 overloaded. Reads of a single node do
     not count.

@@ -10,6 +10,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.resources.tenants import Slots
 from cluster_core.coordinator.statements.activity.admission import Admission
+from cluster_core.coordinator.write.admission import WriteAdmission
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.search.workers import Workers
 
@@ -29,13 +30,7 @@ class Budgets:
             "in flight",
             memory.shortages,
         )
-        self.writes: Final = Slots(
-            "inflight_requests_max",
-            limits.inflight_requests_max,
-            "writes",
-            "in flight",
-            memory.shortages,
-        )
+        self.writes: Final = WriteAdmission(limits.inflight_requests_max, memory.shortages)
         self.admission: Final = Admission(limits, memory.shortages)
         self.governor: Final = ResourceGovernor(
             memory, has_threads, config.algorithms_use_free_memory

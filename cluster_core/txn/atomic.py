@@ -109,14 +109,16 @@ class AtomicExecutor:
         self._transactions = transactions
         self._unlocked = UnlockedReads(router.partitions)
 
-    async def execute(self, item: TransactionItem, deadline: float) -> TransactionResult:
+    async def execute(
+        self, item: TransactionItem, deadline: float, *, may_wait: bool = True
+    ) -> TransactionResult:
         """Execute ``item``, whose home partition must be led by this server.
 
         Raises the error of the first failed operation with its ``index``, NoLeader (certainly not
         executed), Conflict (contention lasted until ``deadline``), or OutcomeUnknown.
 
-        Operations wait here for the claims that block them. A statement gets Outdated instead,
-        since its own server has its claims.
+        With ``may_wait``, operations wait here for the claims that block them. Otherwise they get
+        Outdated, as a statement always does, since its own server has its claims.
         """
         claimant: Claimant | None = None
         try:
@@ -124,7 +126,7 @@ class AtomicExecutor:
                 try:
                     return await self._execute(item, deadline)
                 except Outdated as error:
-                    if item.answer is not None or not is_blocked(error):
+                    if item.answer is not None or not (may_wait and is_blocked(error)):
                         raise
                     needed = needed_claim([error])
                 claimant = claimant or self._claimants.begin()

@@ -212,18 +212,25 @@ class Executor:
         self._transactions = transactions
 
     async def execute(
-        self, items: Sequence[Item], deadline: float, *, durable_here: bool = False
+        self,
+        items: Sequence[Item],
+        deadline: float,
+        *,
+        durable_here: bool = False,
+        may_wait: bool = True,
     ) -> list[OperationResult | KotobaError]:
         """Execute ``items`` independently, but those on one entity in order.
 
         An item whose home is not led here fails with NoLeader (certainly not executed). With
         ``durable_here``, a single-partition write is acknowledged once it is on this server's disk.
+        Without ``may_wait``, an item that a claim blocks fails with Outdated.
         An item's error is returned in its position, never raised.
         """
         await self._learn_dead_edges(items)
         jobs = [_Job(item) for item in items]
         await self._run(jobs, deadline, durable_here)
-        await self._run_blocked(jobs, deadline, durable_here)
+        if may_wait:
+            await self._run_blocked(jobs, deadline, durable_here)
         return [job.outcome() for job in jobs]
 
     async def _run(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
@@ -263,7 +270,7 @@ class Executor:
             late = await self._pass(late, deadline, durable_here)
 
     async def execute_one(
-        self, item: Item, deadline: float, *, durable_here: bool = False
+        self, item: Item, deadline: float, *, durable_here: bool = False, may_wait: bool = True
     ) -> OperationResult:
         """Execute one item and raise its error.
 
@@ -290,7 +297,7 @@ class Executor:
                 await self._run_transactions([job], deadline)
             if job.again or job.blocked_by is not None:
                 await self._try_until(job, deadline, durable_here)
-        if job.error is not None:
+        if job.error is not None and may_wait:
             await self._run_blocked([job], deadline, durable_here)
         return _raised(job.outcome())
 

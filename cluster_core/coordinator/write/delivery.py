@@ -3,6 +3,9 @@
 A write that was certainly not executed is retried until the deadline. After a lost connection the
 outcome is unknown, so only idempotent writes are retried: those with an Idempotency-Key, and
 creations, whose nonce yields the same entity.
+
+A leader first refuses a write that a claim blocks. It is then sent again to wait there, so that
+this server knows which of its requests wait (``admission.py``). A leader of 0.6.0 waits at once.
 """
 
 from __future__ import annotations
@@ -10,13 +13,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, left_ms, within
 from cluster_core.common.scheduling.large_heaps import free_gradually
 from cluster_core.common.types import GroupId, NodeId, group_of
+from cluster_core.coordinator.write.admission import waiting_for_locks
 from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (
     AlreadyExists,
@@ -28,6 +32,8 @@ from cluster_core.errors import (
     NameTaken,
     NoLeader,
     OutcomeUnknown,
+    Outdated,
+    Overloaded,
     RequestError,
     RetryError,
     Unavailable,
@@ -44,6 +50,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.edge_batches import Bundles
 from cluster_core.txn.executor import Executor
 from cluster_core.txn.items import Item, TransactionItem, decode_outcome
@@ -55,6 +62,8 @@ class _ExecuteRequest(msgspec.Struct, array_like=True, frozen=True):
     items: list[Item]
     timeout_ms: Milliseconds
     durable_here: bool
+    may_wait: bool = True
+    """If False, an item that a claim blocks fails with Outdated."""
 
 
 class _TransactRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -62,6 +71,7 @@ class _TransactRequest(msgspec.Struct, array_like=True, frozen=True):
     timeout_ms: Milliseconds
     offer: int = 0
     """Set if the item's sets must be fetched (``paged_items.py``)."""
+    may_wait: bool = True
 
 
 class _Executed(msgspec.Struct, array_like=True, frozen=True):
@@ -69,6 +79,14 @@ class _Executed(msgspec.Struct, array_like=True, frozen=True):
 
     result: OperationResult | None
     error: dict[str, Any] | None = None
+
+
+class _Sending(NamedTuple):
+    """The options of one round of items."""
+
+    eventual: bool
+    deadline: float
+    may_wait: bool = False
 
 
 _decode_request = message_decoder(_ExecuteRequest)
@@ -106,7 +124,12 @@ class Delivery:
         replica = self._router.replicas.get(group_of(item.partition))
         if replica is not None and replica.evaluation is not None:
             try:
-                return await self._executor.execute_one(item, deadline, durable_here=eventual)
+                return await self._executor.execute_one(
+                    item, deadline, durable_here=eventual, may_wait=False
+                )
+            except Outdated as error:
+                if not is_blocked(error):
+                    raise
             except (NameTaken, NoLeader, OutcomeUnknown, Unavailable) as error:
                 if not (_is_retriable(item, error) and self._router.may_try_again(deadline)):
                     raise client_error(error) from error
@@ -154,10 +177,21 @@ class Delivery:
     async def _transact_at(
         self, node: NodeId, item: TransactionItem, deadline: float
     ) -> TransactionResult:
+        try:
+            return await self._send(node, item, deadline, may_wait=False)
+        except Outdated as error:
+            if item.answer is not None or not is_blocked(error):
+                raise  # a statement waits at its own server, which has its claims
+        with waiting_for_locks(len(item.operations)):
+            return await self._send(node, item, deadline, may_wait=True)
+
+    async def _send(
+        self, node: NodeId, item: TransactionItem, deadline: float, *, may_wait: bool
+    ) -> TransactionResult:
         if node == self._router.node_id:
-            return await self._atomic.execute(item, deadline)
+            return await self._atomic.execute(item, deadline, may_wait=may_wait)
         with self._paged.offering(item) as (sent, offer):
-            body = encode_message(_TransactRequest(sent, left_ms(deadline), offer))
+            body = encode_message(_TransactRequest(sent, left_ms(deadline), offer, may_wait))
             answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
         return decoded(answer, decode_outcome)
 
@@ -167,7 +201,9 @@ class Delivery:
         if request.offer:
             await self._paged.complete(request.item, peer, request.offer, deadline)
         try:
-            return encode_message(await self._atomic.execute(request.item, deadline))
+            return encode_message(
+                await self._atomic.execute(request.item, deadline, may_wait=request.may_wait)
+            )
         finally:
             if request.offer:
                 free_gradually([request.item.write_sets])
@@ -193,7 +229,8 @@ class Delivery:
         todo = [position for position in range(len(items)) if position not in bundled.results]
         sent = list(items)
         while todo:
-            await self._round(todo, sent, outcomes_by_position, eventual, deadline)
+            await self._round(todo, sent, outcomes_by_position, _Sending(eventual, deadline))
+            await self._wait_if_blocked(todo, sent, outcomes_by_position, eventual, deadline)
             todo = [
                 position
                 for position in todo
@@ -214,6 +251,22 @@ class Delivery:
         outcomes = [outcomes_by_position[position] for position in range(len(items))]
         return [client_error(one) if isinstance(one, KotobaError) else one for one in outcomes]
 
+    async def _wait_if_blocked(
+        self,
+        todo: list[int],
+        items: Sequence[Item],
+        outcomes: dict[int, Outcome],
+        eventual: bool,
+        deadline: float,
+    ) -> None:
+        if blocked := [position for position in todo if is_blocked(outcomes[position])]:
+            try:
+                with waiting_for_locks(len(blocked)):
+                    sending = _Sending(eventual, deadline, may_wait=True)
+                    await self._round(blocked, items, outcomes, sending)
+            except Overloaded as error:
+                outcomes.update(dict.fromkeys(blocked, error))
+
     def _as_tried_again(self, item: Item, outcome: Outcome) -> Item:
         if not isinstance(outcome, NameTaken):
             return item
@@ -228,8 +281,7 @@ class Delivery:
         todo: list[int],
         items: Sequence[Item],
         outcomes: dict[int, Outcome],
-        eventual: bool,
-        deadline: float,
+        sending: _Sending,
     ) -> None:
         """Send the items to their leaders. A leaderless partition delays only its own items."""
         by_node: dict[NodeId, list[int]] = {}
@@ -244,12 +296,9 @@ class Delivery:
             else:
                 by_node.setdefault(node, []).append(position)
         await asyncio.gather(
+            *(self._at(node, ones, items, outcomes, sending) for node, ones in by_node.items()),
             *(
-                self._at(node, ones, items, outcomes, eventual, deadline)
-                for node, ones in by_node.items()
-            ),
-            *(
-                self._at_when_led(group, ones, items, outcomes, eventual, deadline)
+                self._at_when_led(group, ones, items, outcomes, sending)
                 for group, ones in leaderless.items()
             ),
         )
@@ -260,15 +309,14 @@ class Delivery:
         positions: list[int],
         items: Sequence[Item],
         outcomes: dict[int, Outcome],
-        eventual: bool,
-        deadline: float,
+        sending: _Sending,
     ) -> None:
         try:
-            node = await self._router.leader_for_client(group, deadline)
+            node = await self._router.leader_for_client(group, sending.deadline)
         except (NoLeader, Unavailable) as error:
             outcomes.update(dict.fromkeys(positions, error))
             return
-        await self._at(node, positions, items, outcomes, eventual, deadline)
+        await self._at(node, positions, items, outcomes, sending)
 
     async def _at(
         self,
@@ -276,21 +324,23 @@ class Delivery:
         positions: list[int],
         items: Sequence[Item],
         outcomes: dict[int, Outcome],
-        eventual: bool,
-        deadline: float,
+        sending: _Sending,
     ) -> None:
         here = [items[position] for position in positions]
         results: Sequence[Outcome]
         if node == self._router.node_id:
-            results = await self._executor.execute(here, deadline, durable_here=eventual)
+            results = await self._executor.execute(
+                here, sending.deadline, durable_here=sending.eventual, may_wait=sending.may_wait
+            )
         else:
-            results = await self._remotely(node, here, eventual, deadline)
+            results = await self._remotely(node, here, sending)
         outcomes.update(zip(positions, results, strict=True))
 
     async def _remotely(
-        self, node: NodeId, items: list[Item], eventual: bool, deadline: float
+        self, node: NodeId, items: list[Item], sending: _Sending
     ) -> Sequence[Outcome]:
-        body = encode_message(_ExecuteRequest(items, left_ms(deadline), eventual))
+        eventual, deadline, may_wait = sending
+        body = encode_message(_ExecuteRequest(items, left_ms(deadline), eventual, may_wait))
         try:
             answer = await self._router.rpc.request(node, "execute", body, deadline=deadline)
             executed = decoded(answer, _decode_answer)
@@ -303,11 +353,14 @@ class Delivery:
         deadline = in_ms(request.timeout_ms)
         if len(request.items) == 1:
             result = await self._executor.execute_one(
-                request.items[0], deadline, durable_here=request.durable_here
+                request.items[0],
+                deadline,
+                durable_here=request.durable_here,
+                may_wait=request.may_wait,
             )
             return encode_message([_Executed(result)])
         outcomes = await self._executor.execute(
-            request.items, deadline, durable_here=request.durable_here
+            request.items, deadline, durable_here=request.durable_here, may_wait=request.may_wait
         )
         return encode_message(
             [

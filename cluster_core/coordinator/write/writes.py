@@ -15,8 +15,8 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
-from cluster_core.common.resources.tenants import OWNER, Slots, Tenant
 from cluster_core.common.types import NodeId, group_of, name_of
+from cluster_core.coordinator.write.admission import BATCH_COST_MAX, AdmittedWrite, WriteAdmission
 from cluster_core.coordinator.write.assembly import Assembler
 from cluster_core.coordinator.write.batches import Batches
 from cluster_core.coordinator.write.delivery import (
@@ -64,9 +64,6 @@ from cluster_core.txn.items import Item, TransactionItem
 
 __all__ = ["Writes"]
 
-BATCH_COST_MAX: Final = 2_000
-"""The most that a batch counts towards ``inflight_requests_max``, to leave room for others."""
-
 _WATCHED: Final = ("conflict", "no_leader", "overloaded", "storage_full", "timeout", "unavailable")
 """Error codes whose counters start at 0, so that monitoring sees the first failure as an
 increase.
@@ -89,7 +86,7 @@ class Writes:
         address_of: Callable[[NodeId], str],
         merges: Merges,
         format1: Format1Requests,
-        in_flight: Slots,
+        admission: WriteAdmission,
     ) -> None:
         self.merges = merges
         self._format1 = format1
@@ -118,7 +115,7 @@ class Writes:
             merges=merges,
             format1=format1,
         )
-        self._in_flight = in_flight
+        self._admission = admission
 
     async def operation(
         self,
@@ -134,7 +131,7 @@ class Writes:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
         check_storable(operation, self._router.cluster_version())
-        tenant = self._enter(1)
+        admitted = self._enter(1)
         try:
             item: Item | OperationResult | None
             if idempotency_key is not None and self._format1.may_exist:
@@ -161,7 +158,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.release(tenant, 1)
+            admitted.end()
         self.processed += 1
         return result
 
@@ -186,11 +183,11 @@ class Writes:
                 error.extra.pop("index", None)  # meaningless for a single operation
                 raise
             return done.results[0]
-        tenant = self._enter(1)
+        admitted = self._enter(1)
         try:
             (outcome,) = await self.merges.each([asked], eventual, deadline)
         finally:
-            self._in_flight.release(tenant, 1)
+            admitted.end()
         self._count(outcome)
         if isinstance(outcome, KotobaError):
             raise outcome
@@ -211,13 +208,13 @@ class Writes:
         """
         check_batch(operations, self._limits)
         cost = min(len(operations), BATCH_COST_MAX)
-        tenant = self._enter(cost, is_paced=len(operations) > FEW_EDGES)
+        admitted = self._enter(cost, is_paced=len(operations) > FEW_EDGES)
         try:
             outcomes = await self._batches.execute(
                 operations, eventual, idempotency_key, principal, deadline
             )
         finally:
-            self._in_flight.release(tenant, cost)
+            admitted.end()
         for outcome in outcomes:
             self._count(outcome)
         return outcomes
@@ -235,7 +232,7 @@ class Writes:
         Raises the error of the first failed operation, with its ``index``.
         """
         check_storable(operations, self._router.cluster_version())
-        tenant = self._enter(len(operations))
+        admitted = self._enter(len(operations))
         try:
             result = await self._transactions.execute(
                 operations, idempotency_key, principal, deadline
@@ -244,7 +241,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.release(tenant, len(operations))
+            admitted.end()
         self.processed += len(operations)
         return result
 
@@ -253,11 +250,7 @@ class Writes:
         others. One with claims is always admitted, since the others may be waiting for it.
         """
         count = min(item.operation_count(), self._limits.transaction_operations_max)
-        if item.owner:
-            self._router.host.pacer.requests += 1
-            self._in_flight.keep(tenant := OWNER.get().tenant, count)
-        else:
-            tenant = self._enter(count)
+        admitted = self._enter(count, is_forced=bool(item.owner))
         try:
             result = await self._delivery.transaction(
                 item, deadline, self._limits.timeout_ms / 1000
@@ -268,7 +261,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.release(tenant, count)
+            admitted.end()
         self.processed += item.operation_count()
         return result
 
@@ -276,14 +269,15 @@ class Writes:
         """Return a partition led here, for new vertices that should be co-located."""
         return self._placement.partition()
 
-    def _enter(self, count: int, *, is_paced: bool = False) -> Tenant:
+    def _enter(
+        self, count: int, *, is_paced: bool = False, is_forced: bool = False
+    ) -> AdmittedWrite:
         self._router.host.pacer.requests += not is_paced
         try:
-            self._in_flight.acquire(tenant := OWNER.get().tenant, count)
+            return AdmittedWrite(self._admission, count, is_forced=is_forced)
         except Overloaded:
             self.failures[Overloaded.code] += 1
             raise
-        return tenant
 
     def _count(self, outcome: Outcome) -> None:
         if isinstance(outcome, KotobaError):

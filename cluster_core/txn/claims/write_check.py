@@ -38,8 +38,8 @@ def require_unclaimed(
         raise Outdated("another transaction has locked this data", claim=_encode(claim))
 
 
-def is_blocked(error: KotobaError | None) -> bool:
-    return isinstance(error, Outdated) and "claim" in error.extra
+def is_blocked(outcome: object) -> bool:
+    return isinstance(outcome, Outdated) and "claim" in outcome.extra
 
 
 def needed_claim(errors: Iterable[KotobaError | None]) -> Claim:

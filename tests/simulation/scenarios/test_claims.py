@@ -6,9 +6,15 @@ import pytest
 
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
-from cluster_core.errors import Conflict
+from cluster_core.errors import Conflict, Overloaded
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    DeleteNode,
+    UpdateNode,
+)
 from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
@@ -394,3 +400,44 @@ def test_a_waiter_can_be_terminated():
         assert len(other.database.router.scope.claims.holders) == 1
 
     play(1, scenario, config=HOLD)
+
+
+@pytest.mark.parametrize("kind", ["batch", "transaction", "operations"])
+def test_blocked_writes_leave_their_slots_to_others(kind):
+    async def scenario(world):
+        _, ((node, y), (other, x), (_, z)) = await prepared(world)
+        holder = Session(other)
+        await holder.run(LOCK, x=x)
+        updates = [UpdateNode(digest, {"n": 1}) for digest in (x, z, z, z)]
+        if kind == "batch":
+            blocked = node.ask(
+                lambda cluster: cluster.execute_batch([*map(BatchOperation, updates)])
+            )
+        elif kind == "transaction":
+            blocked = transact(node, *updates[:2], *[CreateNode((), {})] * 2)
+        else:
+            blocked = asyncio.gather(*(update(node, x, n=1) for _ in range(4)))
+        blocked = await waiting(blocked)
+        await update(node, y, n=1)
+        await cypher(node, "CREATE (:Unrelated)")
+        await holder.commit()
+        await blocked
+        assert await read(node, x, y) == [1, 1]
+        admission = node.cluster.node.budgets.writes
+        assert (admission.running.used, admission.waiting.used) == (0, 0)
+
+    play(1, scenario, config=lock_waits.FOUR_WRITES)
+
+
+def test_only_so_many_writes_wait_for_locks():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        holder = Session(other)
+        await holder.run(LOCK, x=x)
+        blocked = await waiting(asyncio.gather(*(update(node, x, n=1) for _ in range(4))))
+        with pytest.raises(Overloaded, match="queued for locks"):
+            await update(node, x, n=2)
+        await holder.commit()
+        await blocked
+
+    play(1, scenario, config=lock_waits.FOUR_WRITES)

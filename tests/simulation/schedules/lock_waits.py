@@ -15,6 +15,7 @@ from tests.simulation.schedules.steps import at_rest, read, transact, update
 
 HOLD = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, lock_waits="hold"))
 TWO_SLOTS = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, inflight_reads_max=2))
+FOUR_WRITES = replace(HOLD, limits=replace(HOLD.limits, inflight_requests_max=4))
 
 LOCK = "MATCH (x) WHERE elementId(x) = $x SET x._lock = true REMOVE x._lock"
 
