@@ -23,6 +23,7 @@ from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id
 from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.coordinator.derived import sharding
+from cluster_core.coordinator.statements.execution.precaution import LEASE_S
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece
@@ -175,6 +176,10 @@ async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
     await asyncio.sleep(CLOSED_S)
     for vertex in vertices:
         await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
+    session = Session(node)
+    await session.run("MERGE (:Reserved {n: 1})")
+    await asyncio.sleep(2 * LEASE_S)
+    await session.rollback()
 
     async def lock(cluster: KotobaCluster) -> None:
         locks = cluster.node.default.advisory_locks

@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.graph.evaluation.read_set import ReadSetMatcher
+from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSetMatcher
 from cluster_core.replication.locking.claims import Claim, Writes, covering_keys, group_of_key
 
 __all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder"]
@@ -192,6 +192,18 @@ class ClaimTable:
         if demoted:
             self._enqueue(holder, demoted)
         self._move(favoured, _Rank(0, (next(self._promotions), 0)))
+        self._grant_next()
+
+    def narrow(self, number: int, searches: list[PredicateRead]) -> None:
+        """Drop the reservation of an owner, held or queued, except for ``searches``."""
+        if (holder := self.holders.get(number)) is None:
+            return
+        self._unindex(holder)
+        for claim in (holder.kept, holder.granted):
+            claim.narrow(searches)
+            self._index(holder, claim)
+        if holder.wanted is not None:
+            holder.wanted.narrow(searches)
         self._grant_next()
 
     def release(self, number: int, commit: Timestamp = 0) -> None:

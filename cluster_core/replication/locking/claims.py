@@ -98,6 +98,11 @@ class Claim(msgspec.Struct, array_like=True):
             self.predicates = _merged(self.predicates, other.predicates)
             self.usage = union(self.usage, other.usage)
 
+    def narrow(self, searches: list[PredicateRead]) -> None:
+        """Drop the reservation, except for ``searches``."""
+        self.predicates = searches if self.is_everywhere else []
+        self.reads, self.classes = {}, []
+
     def beyond(self, held: Claim) -> Claim:
         """Return what ``held`` lacks. It is empty if that is only some of the footprint."""
         rest = msgspec.structs.replace(

@@ -30,6 +30,7 @@ from cluster_core.common.reports.metrics import LockMetrics
 from cluster_core.common.scheduling.deadlines import left_ms, part_way, within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, Unavailable
+from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner
 from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.replication.router import RETRY_DELAY_S, Router
@@ -184,6 +185,15 @@ class Claimant:
             self._claimants.leader.release(node, self.owner.number, commit)
         self._claimants.reserving.discard(self.owner.number)
         self._asked, self._leaders, self.claimed = {}, {}, Claim()
+
+    def narrow(self, searches: list[PredicateRead]) -> None:
+        """Give up the reservation, except for ``searches``. The locks stay."""
+        self.claimed.narrow(searches)
+        if not self.claimed.is_reservation:
+            self._claimants.reserving.discard(self.owner.number)
+        for node in self._asked:
+            self._claimants.leader.narrow(node, self.owner.number, searches)
+        self._must_resend |= self._is_acquiring  # the shares that it has yet to send are too wide
 
     def give_up(self) -> None:
         """Release all claims after WaitFailed, for a transaction that goes on without them."""

@@ -23,6 +23,7 @@ from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, Outdated
+from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner, Holder
 from cluster_core.replication.locking.claims import KEYS_PER_READ_SET, Claim
@@ -95,10 +96,19 @@ class _Release(msgspec.Struct, array_like=True, frozen=True):
     commit: Timestamp
 
 
+class _Narrowing(msgspec.Struct, array_like=True, frozen=True):
+    """The arguments of ``ClaimTable.narrow``."""
+
+    number: int
+    searches: list[PredicateRead]
+
+
 ACQUIRE: Final = Method("claims.acquire", ClaimRequest, Grant)
 REVOKED: Final = Method("claims.revoked", Codec.unsigned(8), EMPTY)
 """Tells a coordinator that one of its transactions has been passed."""
 _DEMOTE: Final = Method("claims.demote", Demotion, EMPTY)
+_NARROW: Final = Method("claims.narrow", _Narrowing, EMPTY)
+"""A server of 0.6.0 ignores it, and keeps the reservation until its owner ends."""
 _RELEASE: Final = Method("claims.release", _Release, EMPTY)
 
 
@@ -112,6 +122,7 @@ class ClaimLeader:
         self._sweeping: asyncio.Task[None] | None = None
         router.rpc.serve(ACQUIRE, self._serve_acquire)
         router.rpc.serve(_DEMOTE, self._serve_demote)
+        router.rpc.serve(_NARROW, self._serve_narrow)
         router.rpc.serve(_RELEASE, self._serve_release)
 
     def close(self) -> None:
@@ -131,6 +142,12 @@ class ClaimLeader:
         else:
             self._router.rpc.notify(node, _DEMOTE, demotion)
 
+    def narrow(self, node: NodeId, number: int, searches: list[PredicateRead]) -> None:
+        if node == self._router.node_id:
+            self._table.narrow(number, searches)
+        else:
+            self._router.rpc.notify(node, _NARROW, _Narrowing(number, searches))
+
     def try_grant(self, request: ClaimRequest) -> bool:
         """Grant a claim if it need not wait. The caller checks for intents. Raises NoLeader."""
         holder = self._enter(request)
@@ -143,6 +160,9 @@ class ClaimLeader:
 
     async def _serve_demote(self, peer: NodeId, demotion: Demotion) -> None:
         self.demote(self._router.node_id, demotion)
+
+    async def _serve_narrow(self, peer: NodeId, request: _Narrowing) -> None:
+        self._table.narrow(request.number, request.searches)
 
     async def _serve_acquire(self, peer: NodeId, request: ClaimRequest) -> Grant:
         until, holder = in_ms(request.wait_ms), self._enter(request)

@@ -87,10 +87,18 @@ class ClaimBuilder:
             await self._add_changes(claim, elements, extent, with_links=with_links)
         return claim
 
-    def has_missed_search(self, claim: Claim) -> bool:
-        """Return True if a search would have found one of the new entities in ``claim``."""
-        searches = self._tracker.searches()
-        return any(image.is_new and any(map(image.may_match, searches)) for image in claim.images)
+    def missed_searches(self, claim: Claim) -> list[PredicateRead]:
+        """Return the searches that would have found one of the new entities in ``claim``.
+
+        A search of all nodes does not count. It mostly stands for an id that was not found.
+        """
+        new = [image for image in claim.images if image.is_new]
+        searches = self._tracker.searches() if new else ()
+        return [
+            search
+            for search in searches
+            if (search.labels or search.ranges) and any(image.may_match(search) for image in new)
+        ]
 
     def _reserve(self, claim: Claim, extent: Extent) -> None:
         tracker, claim.usage = self._tracker, self.store.node_usage

@@ -211,7 +211,8 @@ class OpenTransaction:
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
-        self._locks.end_statement(self._deadline)
+        if (waited_s := self._locks.end_statement(self._deadline)) and self.is_open:
+            self._move_deadline(waited_s)
         if result.rest is None:
             self._activity.end_statement(statement, None)
         return result, store
@@ -257,7 +258,10 @@ class OpenTransaction:
         deadline, is_contended = store.snapshot_reader.deadline, self._is_contended(statement)
         if writes or store.changes.has_read_locks:
             is_current = await self._locks.before_response(
-                store, deadline, is_contended=is_contended
+                store,
+                deadline,
+                is_contended=is_contended,
+                is_replayable=self._history is not None and store.is_repeatable,
             )
         elif is_contended and result.rest is None:
             is_current = await self._locks.after_search(store, deadline)

@@ -24,10 +24,11 @@ Attempt  Holds
 A transaction that has responded cannot start again at its commit, unless a replay gives the same
 results. So a statement in it also *reserves* what the transaction has read, before it responds, if
 it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
+Unless the transaction needs that reservation, it soon lapses (``precaution.py``).
 
 Under ``yield``, an explicit transaction that was passed, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
-its locks would block again.
+its locks would block again. Such a statement only validates its targets.
 """
 
 from __future__ import annotations
@@ -41,14 +42,15 @@ from cluster_core.common.versioning.versions import CLAIMS, VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.precaution import Precaution
 from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX, SCANNED_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.cypher.values import Element
-from cluster_core.errors import KotobaError
-from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.errors import KotobaError, Outdated
+from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.storage import keys
@@ -81,7 +83,9 @@ class WriteLocks:
     """The failed attempts of the current statement or commit that lost claims do not explain."""
     _claimant: Claimant | None = None
     _builder: ClaimBuilder | None = None
+    _precaution: Precaution | None = None
     _floor: Timestamp = 0
+    _reported_wait_s = 0.0
     _losses = 0
     _may_skip = _is_optimistic = False
     """True during a statement that may respond without claims, and once such statements do."""
@@ -114,10 +118,22 @@ class WriteLocks:
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
+        if is_commit and self._precaution is not None:
+            self._precaution.stop()
 
-    def end_statement(self, expires: float) -> None:
-        if self._claimant is not None:
-            self._claimant.end_statement(expires)
+    def end_statement(self, expires: float) -> float:
+        """Return by how much the statement's waits postpone ``expires``, the transaction's timeout.
+
+        Under ``yield`` a wait is a pause that the server has chosen, and is not the client's time.
+        """
+        if (claimant := self._claimant) is None:
+            return 0.0
+        waited_s = claimant.waited_s - self._reported_wait_s if self._may_skip else 0.0
+        self._reported_wait_s += waited_s
+        claimant.end_statement(expires + waited_s)
+        if claimant.claimed.is_reservation:
+            self._lease().start()
+        return waited_s
 
     async def require_held(self, deadline: float) -> None:
         if self._claimant is not None:
@@ -130,9 +146,12 @@ class WriteLocks:
     def release(self) -> None:
         if self._claimant is not None:
             self._claimant.end()
+        if self._precaution is not None:
+            self._precaution.stop()
         if self._advisory:
             self._context.advisory_locks.unlock(self._activity.number, self._advisory)
         self._claimant, self._builder, self._advisory = None, None, ()
+        self._precaution = None
 
     # Claiming.
 
@@ -149,32 +168,72 @@ class WriteLocks:
         return await self._claim(store, await self._build(store, Extent.LOCKS), deadline)
 
     async def before_response(
-        self, store: SnapshotStore, deadline: float, *, is_contended: bool
+        self, store: SnapshotStore, deadline: float, *, is_contended: bool, is_replayable: bool
     ) -> bool:
         """Lock the targets of a statement in an explicit transaction, and perhaps reserve."""
-        if self._is_optimistic:
-            return True
-        changes, reserving = store.changes, self._context.claimants.reserving
+        if not self._is_optimistic:
+            is_current = await self._lock_and_reserve(store, deadline, is_contended, is_replayable)
+            if not self._is_optimistic:
+                return is_current
+            self._builder = None
+        return self.failures > 0 or await self._are_targets_current(store, deadline)
+
+    async def _lock_and_reserve(
+        self, store: SnapshotStore, deadline: float, is_contended: bool, is_replayable: bool
+    ) -> bool:
+        changes, builder = store.changes, self._builder_of(store)
+        reserving, has_changes = self._context.claimants.reserving, bool(changes.touched)
         has_reserved = self._activity.number in reserving
-        may_reserve = bool(changes.touched) and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
-        must_reserve = (
-            changes.has_read_locks
-            or (bool(changes.touched) and is_contended)
-            or (self.failures > 0 and has_reserved)
+        may_reserve = has_changes and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
+        is_demanded = changes.has_read_locks or (has_changes and is_contended)
+        must_reserve = is_demanded or (self.failures > 0 and has_reserved)
+        is_needed = (
+            is_demanded
+            or len(changes.touched) + len(changes.locked) > CHANGES_MAX
+            or (has_changes and not is_replayable)
         )
-        reserves = must_reserve or (may_reserve and _is_large(store))
+        is_worthwhile = is_needed or not (self._precaution and self._precaution.has_lapsed)
+        reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))
         changes.has_read_locks = False
-        extent = Extent.READS if reserves else Extent.LOCKS
-        claim = await self._builder_of(store).build(extent, is_precaution=not must_reserve)
-        if may_reserve and not reserves and self._builder_of(store).has_missed_search(claim):
-            claim.add(await self._build(store, Extent.READS))
-        return await self._claim(store, claim, deadline)
+        claim = await builder.build(
+            Extent.READS if reserves else Extent.LOCKS, is_precaution=not must_reserve
+        )
+        missed = builder.missed_searches(claim) if may_reserve else []
+        merged = [search for search in missed if _is_like_merge(search, store)]
+        if missed and is_worthwhile and not reserves:
+            claim.add(await builder.build(Extent.READS))
+        elif merged and not reserves:
+            claim.add(Claim(predicates=merged, usage=store.node_usage))
+        if not (self._has_claims and (has_reserved or claim.is_reservation)):
+            return await self._claim(store, claim, deadline)
+        lease = self._lease()
+        lease.is_needed |= is_needed
+        lease.keep(merged)
+        is_first_request = not (has_reserved or must_reserve or merged)
+        if is_first_request or is_needed:
+            lease.start()
+        try:
+            return await self._claim(store, claim, deadline)
+        finally:
+            if is_first_request:
+                lease.stop()
+
+    async def _are_targets_current(self, store: SnapshotStore, deadline: float) -> bool:
+        """Ask the leaders without locking. Only the commit can tell more than they do."""
+        claim, since = await self._build(store, Extent.LOCKS), store.snapshot_reader.timestamp
+        if read_sets := claim.read_sets(self._context.router.partitions.groups, since):
+            try:
+                await self._context.validation.validate(read_sets, deadline)
+            except KotobaError as error:
+                return not isinstance(error, Outdated)
+        return True
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
         """Reserve what a contended statement that only reads has searched, unless it must wait."""
         if self._is_optimistic or not (_has_searched(store) and self._has_claims):
             return True
         claimant = self._begin()
+        self._lease().is_needed = True
         claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
         return await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
 
@@ -183,10 +242,14 @@ class WriteLocks:
         losses = 0 if self._claimant is None else self._claimant.losses
         self.failures += losses == self._losses or not self.failures
         self._losses, self._builder = losses, None
+        if self._is_optimistic:
+            return
         extent = _EXTENTS[min(self.failures, len(_EXTENTS)) - 1]
         is_small = not (_is_large(store) or _has_searched(store))
         if self.failures == 1 and (is_small or store.snapshot_reader.is_speculative):
             extent = Extent.LOCKS
+        if self._precaution is not None:
+            self._precaution.stop()
         if self._claimant is not None and self.failures > 1:
             self._claimant.doubt()
         await self._claim(store, await self._build(store, extent), deadline, validates=False)
@@ -228,6 +291,11 @@ class WriteLocks:
             self._claimant = self._context.claimants.begin(self._activity.number)
             self._activity.claimant, self._losses = self._claimant, 0
         return self._claimant
+
+    def _lease(self) -> Precaution:
+        if self._precaution is None:
+            self._precaution = Precaution(self._begin(), self._context.activity.local.timers)
+        return self._precaution
 
     def _builder_of(self, store: SnapshotStore) -> ClaimBuilder:
         if self._builder is None or self._builder.store is not store:
@@ -280,6 +348,13 @@ def _has_searched(store: SnapshotStore) -> bool:
     """Concurrent searches often find the same entity, such as the next job of a queue."""
     tracker = store.snapshot_reader.read_tracker
     return tracker is not None and tracker.has_searched
+
+
+def _is_like_merge(missed: PredicateRead, store: SnapshotStore) -> bool:
+    """Return True for a search by values, and for the statement's own search of a small label."""
+    tracker = store.snapshot_reader.read_tracker
+    assert tracker is not None
+    return bool(missed.ranges) or (tracker.is_recent(missed) and not _is_large(store))
 
 
 def _is_large(store: SnapshotStore) -> bool:

@@ -101,6 +101,8 @@ class ReadTracker:
         self._list_labels: dict[str | None, None] = {}
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
+        self._recent: set[_Shape] = set()
+        """The shapes that the current statement has searched."""
         self._deferred: list[Callable[[int], None]] = []
         self.has_missed_key = False
         self.has_whole_lists = False
@@ -140,6 +142,13 @@ class ReadTracker:
             )
             for (kind, labels, _), ranges in self._predicates.items()
         ]
+
+    def begin_statement(self) -> None:
+        self._recent.clear()
+
+    def is_recent(self, search: PredicateRead) -> bool:
+        """Return True if the current statement has contributed to one of :meth:`searches`."""
+        return (search.kind, search.labels, tuple(search.ranges)) in self._recent
 
     def searched_names(self) -> list[str]:
         return sorted({name for _, _, names in self._predicates for name in names})
@@ -250,7 +259,8 @@ class ReadTracker:
             self._add_predicate(kind, labels, dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX)))
 
     def _add_predicate(self, kind: int, labels: tuple[str, ...], ranges: dict[str, Ranges]) -> None:
-        known = self._predicates.setdefault((kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)), {})
+        self._recent.add(shape := (kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)))
+        known = self._predicates.setdefault(shape, {})
         for name, wanted in ranges.items():
             known[name] = covering([*known.get(name, ()), *wanted])
         if len(self._predicates) > PREDICATES_MAX or not (labels or ranges):

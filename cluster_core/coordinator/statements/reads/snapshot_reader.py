@@ -181,6 +181,8 @@ class SnapshotReader:
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
+        if self.read_tracker is not None:
+            self.read_tracker.begin_statement()
 
     def release_memory(self) -> None:
         """Return the memory of the current statement's records in flight."""

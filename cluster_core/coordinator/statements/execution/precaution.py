@@ -1,0 +1,59 @@
+"""Precautions: how long an explicit transaction keeps what it has reserved.
+
+A reservation lets a transaction commit, but it may cover far more than matters: a search by
+``toLower(u.name)`` reserves every ``:User``, and so holds back all inserts. A transaction that has
+changed little, and can be replayed, seldom needs that. Its reservation is a mere *precaution*, with
+a lease: it lapses once the transaction has waited ``LEASE_S`` for it, or ``LEASE_S`` after the
+response. A client that commits promptly is thus protected, and an idle one delays nobody for long.
+
+The locks stay, and so do the searches of ``MERGE``, which play the part of locks.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.common.scheduling.cancellation import Timers
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.graph.evaluation.read_set import PredicateRead
+from cluster_core.replication.locking.claims import Claim
+from cluster_core.txn.claims.claimant import Claimant
+
+__all__ = ["LEASE_S", "Precaution"]
+
+LEASE_S: Final = 0.5
+
+
+class Precaution:
+    """The lease on the reservation of one claimant."""
+
+    is_needed = False
+    """True once the reservation has to last until the transaction ends."""
+    has_lapsed = False
+    """True once a lease has ended. The transaction then reserves only what it must."""
+
+    def __init__(self, claimant: Claimant, timers: Timers) -> None:
+        self._claimant = claimant
+        self._timers = timers
+        self._lasting = Claim()
+        self._is_running = False
+
+    def keep(self, searches: list[PredicateRead]) -> None:
+        """Let ``searches`` outlast the lease."""
+        self._lasting.add(Claim(predicates=searches))
+
+    def start(self) -> None:
+        """Start the lease, unless it runs: further statements do not prolong it."""
+        if self.is_needed:
+            self.stop()
+        elif not self._is_running:
+            self._is_running = True
+            self._timers.set(self._lapse, within(LEASE_S))
+
+    def stop(self) -> None:
+        self._is_running = False
+        self._timers.clear(self._lapse)
+
+    def _lapse(self) -> None:
+        self._is_running, self.has_lapsed = False, True
+        self._claimant.narrow(self._lasting.predicates)

@@ -1,0 +1,149 @@
+"""Tests of what an open transaction with few changes does to unrelated work."""
+
+import asyncio
+
+import pytest
+
+from cluster_core.coordinator.statements.execution.precaution import LEASE_S
+from cluster_core.graph.requests.operations import CreateNode
+from tests.simulation.harness.world import SIM_CONFIG, play
+from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
+from tests.simulation.schedules.open_transactions import Session, prepared
+from tests.simulation.schedules.progress import cypher
+from tests.simulation.schedules.steps import execute
+
+pytestmark = pytest.mark.simulation
+
+UPDATE = "MATCH (u:User) WHERE toLower(u.name) = $name SET u.n = u.n + 1"
+UNLABELLED = "MATCH (u) WHERE toLower(u.name) = $name SET u.n = u.n + 1"
+SOON_S = LEASE_S + 0.4
+
+
+async def with_users(world):
+    await prepared(world)
+    users = "UNWIND range(0, 249) AS i CREATE (:User {name: 'u' + i, n: 0})"
+    await cypher(world.nodes[0], users)
+    return world.nodes
+
+
+@pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
+@pytest.mark.parametrize("update", [UPDATE, UNLABELLED])
+def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock(update, config):
+    async def scenario(world):
+        node, other, third = await with_users(world)
+        holder = Session(node)
+        await holder.run(update, name="u1")
+        async with asyncio.timeout(SOON_S):
+            await execute(other, CreateNode(("User",), {"name": "new"}))
+        async with asyncio.timeout(0.3):
+            await cypher(third, UPDATE, name="u2")
+        same = await waiting(cypher(third, UPDATE, name="u1"), 1)
+        await holder.commit()
+        await same
+        assert await cypher(node, "MATCH (u:User) RETURN sum(u.n)") == [[3]]
+
+    play(1, scenario, config=config)
+
+
+def test_further_statements_do_not_prolong_a_precaution():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        holder = Session(node)
+        await holder.run(UPDATE, name="u1")
+        began = world.loop.time()
+        inserted = asyncio.ensure_future(cypher(other, "CREATE (:User {name: 'new'})"))
+        while not inserted.done():
+            await holder.run(UPDATE, name="u1")
+            await asyncio.sleep(0.1)
+        assert world.loop.time() - began < SOON_S
+        await holder.run(UPDATE, name="u2")
+        await asyncio.wait_for(cypher(other, "CREATE (:User {name: 'newer'})"), 0.2)
+        await holder.commit()
+
+    play(1, scenario)
+
+
+def test_a_reservation_after_a_conflict_lapses_too():
+    async def scenario(world):
+        node, other, third = await with_users(world)
+        first, second = Session(node), Session(other)
+        await first.run(UPDATE, name="u1")
+        queued = await waiting(second.run(UPDATE, name="u1"), 1)
+        await first.commit()
+        await queued
+        await asyncio.wait_for(cypher(third, "CREATE (:User {name: 'new'})"), SOON_S)
+        await second.commit()
+
+    play(1, scenario)
+
+
+def test_updates_of_different_nodes_by_search_do_not_wait_for_each_other_to_end():
+    async def scenario(world):
+        sessions = list(map(Session, await with_users(world)))
+        async with asyncio.timeout(SOON_S):
+            await asyncio.gather(
+                *(session.run(UPDATE, name=f"u{at}") for at, session in enumerate(sessions))
+            )
+        for session in sessions:
+            await session.commit()
+
+    play(1, scenario)
+
+
+def test_an_id_that_was_not_found_reserves_nothing():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        holder = Session(node, integer_ids=True)
+        assert await holder.run("MATCH (n) WHERE id(n) = 123456789 RETURN n") == []
+        await holder.run("CREATE (:Thing)")
+        await asyncio.wait_for(cypher(other, "CREATE (:Audit)"), 0.2)
+        await holder.commit()
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("pattern", ["(t:Tag {name: 'a'})", "(t:Tag)"])
+def test_the_search_of_a_merge_outlasts_the_lease(pattern):
+    async def scenario(world):
+        node, other, third = await with_users(world)
+        first, second = Session(node), Session(other)
+        await first.run(UPDATE, name="u1")
+        made = await first.run(f"MERGE {pattern} RETURN elementId(t)")
+        await asyncio.sleep(SOON_S)
+        found = await waiting(second.run(f"MERGE {pattern} RETURN elementId(t)"), 2)
+        await asyncio.wait_for(cypher(third, "CREATE (:User {name: 'new'})"), 0.2)
+        await first.commit()
+        assert await found == made
+        await second.commit()
+
+    play(1, scenario)
+
+
+def test_a_transaction_with_many_changes_keeps_its_reservation():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        job = Session(node)
+        await job.run("MATCH (u:User) SET u.n = 1 RETURN count(*)")
+        inserted = await waiting(cypher(other, "CREATE (:User {name: 'new'})"), 3)
+        await job.commit()
+        await inserted
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize(("config", "commits"), [(SIM_CONFIG, 4), (HOLD, 1)], ids=["yield", "hold"])
+def test_lock_waits_count_against_the_timeout_only_under_hold(config, commits):
+    async def scenario(world):
+        nodes = await with_users(world)
+
+        async def stay_open(number):
+            session = Session(nodes[number % 3], timeout_ms=10_000)
+            await session.run(UPDATE, name="u1")
+            await asyncio.sleep(6)
+            await session.commit()
+
+        outcomes = await asyncio.gather(*(outcome_of(stay_open(number)) for number in range(4)))
+        assert outcomes.count(None) == commits
+        assert await cypher(nodes[0], "MATCH (u:User) RETURN sum(u.n)") == [[commits]]
+
+    play(1, scenario, config=config)
