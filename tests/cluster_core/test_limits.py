@@ -239,7 +239,7 @@ async def test_the_size_of_a_value_can_be_raised() -> None:
 async def test_changes_beyond_the_limit_of_one_step_are_still_validated(
     cluster, monkeypatch
 ) -> None:
-    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "ENTRY_BYTES", 1 << 60)  # no history fits
     others = "UNWIND range(1, 20) AS i CREATE (:Other)"
     transaction = cluster.begin_cypher()
     await transaction.run("MERGE (:Searched {n: 1})")

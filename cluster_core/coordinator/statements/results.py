@@ -21,7 +21,7 @@ __all__ = [
     "decode_stored_result",
     "element_of",
     "elements_in",
-    "encode_observed",
+    "encode_rows",
     "encode_stored_result",
     "load_record",
     "stamp",
@@ -120,16 +120,19 @@ class _StoredResult(msgspec.Struct, array_like=True, frozen=True):
 _decode: Final = message_decoder(_StoredResult)
 
 
-def encode_observed(result: CypherResult) -> bytes | None:
-    """Encode what a client can observe of ``result``. Return None if it is too large."""
-    encoded = _encode_with_rows(result, 0)
-    return encoded and encoded + encode_message(result.operations)
+def encode_rows(rows: list[list[Datum]]) -> Iterator[bytes]:
+    """Encode what a client can observe of each row."""
+    return map(encode_message, rows if are_scalars(rows) else _plain_rows(rows))
+
+
+def _plain_rows(rows: list[list[Datum]]) -> list[list[Datum]]:
+    return with_elements(rows, _plain, lambda *steps: {_PATH: steps})  # type: ignore[no-any-return]
 
 
 def _encode_with_rows(result: CypherResult, read_at: Timestamp) -> bytes | None:
     if len(result.rows) > ROWS_MAX:
         return None
-    rows = with_elements(result.rows, _plain, lambda *steps: {_PATH: steps})
+    rows = _plain_rows(result.rows)
     answer = _StoredResult(list(result.columns), rows, result.effects, result.bound, read_at)
     return encode_within(answer, STORED_BYTES_MAX)
 

@@ -185,7 +185,7 @@ def logs_no_read_set(patch: pytest.MonkeyPatch) -> None:
 
 def commits_replays_with_other_results(patch: pytest.MonkeyPatch) -> None:
     """A replayed transaction commits even if its statements return different results."""
-    patch.setattr(history, "encode_observed", lambda result: b"")
+    patch.setattr(history.Observation, "equals", lambda *_: True)
 
 
 def misplaces_idempotency_record(patch: pytest.MonkeyPatch) -> None:

@@ -83,7 +83,7 @@ def test_a_transaction_that_fails_after_giving_way_learns_of_the_deadlock():
         older, younger = Session(node), Session(other)
         await older.run(INCREMENT, x=x)
         await younger.run(INCREMENT, x=y)
-        blocked = asyncio.ensure_future(younger.run(INCREMENT, x=x))
+        blocked = asyncio.ensure_future(younger.run(f"{X} SET x.n = x.n + 1", x=x))
         await older.run(INCREMENT, x=y)
         await older.commit()
         await blocked
@@ -270,19 +270,6 @@ def test_the_retry_of_a_transaction_that_counts_and_then_writes_succeeds():
 
         assert "it created a :Row node" in (await attempt()).detail
         assert not isinstance(await attempt(), Conflict)
-
-    play(1, scenario)
-
-
-def test_a_transaction_with_a_stale_read_may_still_end_without_changes():
-    async def scenario(world):
-        _, ((node, _), (other, x), _) = await prepared(world)
-        session = Session(node)
-        await session.run(READ, x=x)
-        await update(other, x, n=1)
-        await session.run(LOCK, x=x)
-        assert await session.run(READ, x=x) == [[0]]
-        await session.commit()
 
     play(1, scenario)
 

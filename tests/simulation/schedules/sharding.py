@@ -17,8 +17,7 @@ from cluster_core.columns.lifecycle import builder
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.derived.gathers import GatherServer
-from cluster_core.coordinator.statements import results
-from cluster_core.coordinator.statements.execution import fragment_server
+from cluster_core.coordinator.statements.execution import fragment_server, history
 from cluster_core.errors import Conflict, Unavailable
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.world import SimNode, World
@@ -189,7 +188,7 @@ async def change_what_pieces_read(world: World) -> None:
         return False
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(results, "ROWS_MAX", 0)  # a conflict is not settled by a replay
+        patch.setattr(history, "ENTRY_BYTES", 1 << 60)  # a conflict is not settled by a replay
         for write in writes:
             has_conflict = await node.ask(lambda cluster, write=write: conflicts(cluster, write))
             assert has_conflict, f"committed after a write unseen: {write}"

@@ -2,24 +2,38 @@
 
 If every statement returns the same result as before, the client would have sent the same
 statements, so the replay may take the place of the original.
+
+The history has each statement with its parameters, and a hash of its result. It counts against the
+transaction's memory, and is dropped if the transaction needs the room.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+from contextlib import aclosing
+from hashlib import sha256
 from typing import Final
 
+from cluster_core.common.scheduling.deadlines import left_ms
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.results import encode_observed
+from cluster_core.coordinator.statements.execution.streaming import parts_of
+from cluster_core.coordinator.statements.results import encode_rows
+from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.statements import CypherResult, Statement
-from cluster_core.errors import Conflict, RequestError
-from cluster_core.graph.model.values import encode_within
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import Conflict, RequestError, TooLarge
+from cluster_core.graph.model.values import encode_message
 
 __all__ = ["History", "ReplayDiffers"]
 
-REPLAYED_BYTES_MAX: Final = 256 << 10
-"""Limit on the statements, parameters and results that are kept for a replay."""
+ENTRY_BYTES: Final = 1_024
+"""The memory of one statement, besides its text and its parameters."""
+ITEMS_PER_TURN: Final = 500
+"""The rows that are hashed, or the items of a parameter that are weighed, between yields."""
 
 
 class ReplayDiffers(Conflict):
@@ -32,41 +46,122 @@ class ReplayDiffers(Conflict):
         )
 
 
-class History:
-    """The statements of one transaction, each with its encoded result."""
+class Observation:
+    """What a client has received of one result. A streamed one may not have reached its end."""
 
     def __init__(self) -> None:
-        self._statements: list[tuple[Statement, bytes]] = []
+        self.row_count = 0
+        self.is_complete = False
+        self.elapsed_ms = 0.0
+        self._hash = sha256()
+
+    async def add(self, part: CypherResult, *, is_last: bool, rows_max: int | None = None) -> None:
+        rows = part.rows if rows_max is None else part.rows[: rows_max - self.row_count]
+        for at in range(0, len(rows), ITEMS_PER_TURN):
+            if at:
+                await give_way()
+            self._hash.update(b"".join(encode_rows(rows[at : at + ITEMS_PER_TURN])))
+        self.row_count, self.elapsed_ms = self.row_count + len(rows), part.elapsed_ms
+        if is_last:
+            self.is_complete = True
+            summary = part.columns, part.effects, part.operations, part.bound
+            self._hash.update(encode_message(summary))
+
+    def equals(self, other: Observation) -> bool:
+        return self._hash.digest() == other._hash.digest()
+
+
+class History:
+    """The statements of one transaction, each with what its client has observed."""
+
+    def __init__(self) -> None:
+        self.is_intact = True
+        """False once no replay is possible."""
+        self._entries: list[tuple[Statement, Observation, bool]] = []
+        """The flag marks a result that was streamed."""
         self._size_bytes = 0
 
     @property
     def is_empty(self) -> bool:
-        return not self._statements
+        return not self._entries
 
-    def keep(self, statement: Statement, result: CypherResult, store: SnapshotStore) -> bool:
-        """Add a statement that has run on ``store``. Return False if no replay is possible now.
+    def may_replay(self, deadline: float) -> bool:
+        """Return False also if the statements took longer than the time that is left."""
+        elapsed_ms = sum(observed.elapsed_ms for _, observed, _ in self._entries)
+        return self.is_intact and elapsed_ms <= left_ms(deadline)
 
-        That of a file could commit other content with the same result.
+    def writes(self) -> Iterator[Statement]:
+        return (entry[0] for entry in self._entries if entry[0].program.access == "write")
+
+    def drop(self) -> None:
+        self.is_intact, self._entries, self._size_bytes = False, [], 0
+
+    async def keep(
+        self, statement: Statement, result: CypherResult, store: SnapshotStore
+    ) -> Observation | None:
+        """Add a statement that has run on ``store``. The caller adds further parts of its result.
+
+        A statement that cannot be repeated ends the history. The replay of one that has read a
+        file, for example, could commit other content with the same result.
         """
-        if statement.program.access == "schema":
-            return True
-        if not store.is_repeatable or (answer := encode_observed(result)) is None:
-            return False
-        kept = [statement.text, dict(statement.parameters), answer]
-        if (encoded := encode_within(kept, REPLAYED_BYTES_MAX - self._size_bytes)) is None:
-            return False
-        self._size_bytes += len(encoded)
-        self._statements.append((statement, answer))
-        return True
+        if statement.program.access == "schema" or not self.is_intact:
+            return None
+        if not store.is_repeatable or (size := await _size_of(statement.parameters)) is None:
+            self.drop()
+            return None
+        observed, is_streamed = Observation(), result.rest is not None
+        await observed.add(result, is_last=not is_streamed)
+        self._entries.append((statement, observed, is_streamed))
+        self._size_bytes += (size := size + ENTRY_BYTES + len(statement.text))
+        store.account.add_expendable(size, self.drop)
+        return observed
 
     async def replay(self, context: StatementContext, store: SnapshotStore) -> None:
         """Run the statements on the new ``store``. Raises ReplayDiffers."""
+        if not self.is_intact:
+            raise ReplayDiffers(1)
         store.activity = None  # TERMINATE must not run twice
-        for number, (statement, answer) in enumerate(self._statements, 1):
+        entries = self._entries
+        store.account.add_expendable(self._size_bytes, self.drop)
+        for number, (statement, observed, is_streamed) in enumerate(entries, 1):
             store.snapshot_reader.begin(store.snapshot_reader.deadline)
+            again = Observation()
             try:
-                result = await run_once(context, statement, store)
+                if is_streamed:
+                    await _replay_stream(context, statement, store, observed, again)
+                else:
+                    await again.add(await run_once(context, statement, store), is_last=True)
             except RequestError:
                 raise ReplayDiffers(number) from None
-            if encode_observed(result) != answer:
+            if not again.equals(observed):
                 raise ReplayDiffers(number)
+
+
+async def _replay_stream(
+    context: StatementContext,
+    statement: Statement,
+    store: SnapshotStore,
+    observed: Observation,
+    again: Observation,
+) -> None:
+    """Read as far as the client has. The parts need not end at the same rows."""
+    rows_max = None if observed.is_complete else observed.row_count
+    async with aclosing(parts_of(context, statement, store)) as parts:
+        async for part, is_last in parts:
+            await again.add(part, is_last=is_last and observed.is_complete, rows_max=rows_max)
+            if again.row_count == rows_max or again.row_count > observed.row_count:
+                return
+
+
+async def _size_of(parameters: Mapping[str, Datum]) -> int | None:
+    """Return their memory, or None if it exceeds what one value may have."""
+    size = 0
+    try:
+        for value in parameters.values():
+            if type(value) is list and len(value) > ITEMS_PER_TURN:
+                size += sum([weight(items) async for items in in_slices(value, ITEMS_PER_TURN)])
+            else:
+                size += weight(value)
+    except TooLarge:
+        return None
+    return size

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
 from typing import Final
 
 from msgspec.structs import replace
@@ -29,7 +30,7 @@ from cluster_core.cypher.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Statement, Table
 from cluster_core.errors import InvalidRequest, KotobaError, TooLarge
 
-__all__ = ["CLIENT_WAIT_S_MAX", "SuspendedStatement", "run_streaming"]
+__all__ = ["CLIENT_WAIT_S_MAX", "SuspendedStatement", "parts_of", "run_streaming"]
 
 CLIENT_WAIT_S_MAX: Final = 3_600
 """The total time that a statement may wait for its client to ask for more rows."""
@@ -56,6 +57,26 @@ async def run_streaming(
     return replace(first, rest=rest)
 
 
+async def parts_of(
+    context: StatementContext, statement: Statement, store: SnapshotStore
+) -> AsyncGenerator[tuple[CypherResult, bool], None]:
+    """Run a statement without a client. Yield each part of its result, and True with the last."""
+    begin_s = context.reads.steady_s()
+    table = await execute(context, statement, store, stream=True)
+    if (tables := table.rest) is None:
+        yield await result_of(context, statement, store, table, begin_s), True
+        return
+    try:
+        async with aclosing(tables):
+            while table.has_more:
+                yield await result_of(context, statement, store, table, begin_s), False
+                with store.without_keeping(), limiting_values(context.limits):
+                    table = await anext(tables)
+            yield await result_of(context, statement, store, table, begin_s), True
+    finally:
+        store.snapshot_reader.release_memory()
+
+
 class SuspendedStatement:
     """A statement between parts of its result; implements ``cypher.statements.ResultStream``."""
 
@@ -70,6 +91,8 @@ class SuspendedStatement:
     ) -> None:
         self.on_end: Callable[[SuspendedStatement, bool], None] | None = None
         """Called when the statement ends, with True if it has failed."""
+        self.on_part: Callable[..., Awaitable[None]] | None = None
+        """Called with each later part, and with ``is_last``."""
         self._context = context
         self._admission = admission
         self._statement = statement
@@ -161,7 +184,10 @@ class SuspendedStatement:
                 table = await anext(self._tables)
         except CypherError as error:
             raise error.locate(self._statement.text) from None
-        return await result_of(self._context, self._statement, self._store, table, begin_s), table
+        part = await result_of(self._context, self._statement, self._store, table, begin_s)
+        if self.on_part is not None:
+            await self.on_part(part, is_last=not table.has_more)
+        return part, table
 
     def _expire(self) -> None:
         detail = f"the client did not read the result within {CLIENT_WAIT_S_MAX} s"

@@ -1,10 +1,10 @@
 """Explicit Cypher transactions of several statements, with optimistic concurrency control.
 
 The statements see one snapshot and their own writes, and the commit works like that of a single
-statement. If the read set is outdated by then, a small transaction is *replayed* on a new snapshot
+statement. If the read set is outdated by then, the transaction is *replayed* on a new snapshot
 (``history.py``). So it is, before a statement responds, if the statement's claims show that the
 snapshot is stale (``write_locks.py``). If that replay fails, the transaction keeps its snapshot,
-since it may yet end without changes.
+since it may yet end without changes, but it must not act on stale data (``stale_locks.py``).
 
 A first statement that writes may run on a closed snapshot (``speculation.py``). If another follows,
 the transaction moves to a strong snapshot, and validates its reads again to keep their results.
@@ -44,6 +44,7 @@ from cluster_core.coordinator.statements.execution.retry import (
     prepare_statement,
     run_once,
 )
+from cluster_core.coordinator.statements.execution.stale_locks import StaleLock
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import (
     CLIENT_WAIT_S_MAX,
@@ -117,8 +118,8 @@ class OpenTransaction:
         """None once the transaction has ended."""
         self._account = self._store.account  # a running statement uses it even after a rollback
         self._fingerprints: dict[str, None] = {}
-        self._history = None if read_only else History()
-        """None if a replay is not possible."""
+        self._history = History()
+        self._stale_lock: StaleLock | None = None
         self._speculated: str | None = None
         """The text of the first statement, while the store has its closed snapshot."""
         self._whole_ms = timeout_ms or context.limits.open_transaction_ms
@@ -182,6 +183,10 @@ class OpenTransaction:
             if self._activity.client.wants_notifications:
                 has_changes = bool(store.changes.touched)
                 result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
+            if not self._is_read_only:
+                observed = await self._history.keep(prepared, result, store)
+                if observed is not None and isinstance(result.rest, SuspendedStatement):
+                    result.rest.on_part = observed.add
         except BaseException as error:
             self.rollback()
             await self._prepare_retry(error)
@@ -192,8 +197,6 @@ class OpenTransaction:
                 self._locks.release()
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
-        if self._history and not self._history.keep(prepared, result, store):
-            self._history = None
         return replace(result, asked_session=self._session)
 
     async def _execute(
@@ -230,11 +233,16 @@ class OpenTransaction:
             store = await self._restart(store)
         result = await self._run_once(statement, store)
         for _ in range(2 * ATTEMPTS_MAX):  # lost claims must not keep it from responding
+            is_locking = statement.program.access == "write" or store.changes.has_read_locks
             if await self._claim(statement, store, result):
                 break
-            if (renewed := await self._renewed(store)) is None:
+            if result.rest is not None or (renewed := await self._renewed(store)) is None:
+                if is_locking:
+                    self._note_stale_lock()
                 break
             store, result = renewed, await self._run_once(statement, renewed)
+        if self._stale_lock is not None:
+            await self._check_result(self._stale_lock, statement, result, store)
         if is_first_write:
             changes = len(store.changes.touched)
             self._context.speculation.note_size(statement.text, result.scanned, changes)
@@ -257,30 +265,56 @@ class OpenTransaction:
             return True
         deadline, is_contended = store.snapshot_reader.deadline, self._is_contended(statement)
         if writes or store.changes.has_read_locks:
-            is_current = await self._locks.before_response(
+            return await self._locks.before_response(
                 store,
                 deadline,
                 is_contended=is_contended,
-                is_replayable=self._history is not None and store.is_repeatable,
+                is_replayable=self._history.is_intact and store.is_repeatable,
             )
-        elif is_contended and result.rest is None:
-            is_current = await self._locks.after_search(store, deadline)
-        else:
-            return True
-        return is_current or result.rest is not None
+        if is_contended and result.rest is None:
+            return await self._locks.after_search(store, deadline)
+        return True
 
     async def _renewed(self, stale: SnapshotStore) -> SnapshotStore | None:
         """Return a store for another run of the current statement, or None if there is none."""
         self._require_open()
-        if self._history is None or stale.has_side_effects:
+        deadline = stale.snapshot_reader.deadline
+        if self._suspended or stale.has_side_effects or not self._history.may_replay(deadline):
             return None
-        await self._locks.after_failure(stale, stale.snapshot_reader.deadline)
+        await self._locks.after_failure(stale, deadline)
         try:
             return await self._restart(stale)
         except (ReplayDiffers, Overloaded):
             if self._context.limits.lock_waits == "hold":
                 raise
             return None
+
+    def _note_stale_lock(self) -> None:
+        shadow = self._new_store()
+        shadow.snapshot_reader.oldest = self._locks.floor
+        self._forget_stale_lock()
+        self._stale_lock = StaleLock(self._context, self._history, shadow)
+
+    def _forget_stale_lock(self) -> None:
+        if self._stale_lock is not None:
+            self._stale_lock.close()
+            self._stale_lock = None
+
+    async def _check_result(
+        self,
+        stale_lock: StaleLock,
+        statement: Statement,
+        result: CypherResult,
+        store: SnapshotStore,
+    ) -> None:
+        try:
+            await stale_lock.check_result(statement, result, store)
+        except BaseException as error:
+            if result.rest is not None:
+                result.rest.close()
+            if isinstance(error, Outdated):
+                raise conflict(error, self._locks.loss) from None
+            raise
 
     def _is_contended(self, statement: Statement) -> bool:
         return self._context.contention.has(self._user, statement.program.fingerprint)
@@ -344,7 +378,7 @@ class OpenTransaction:
     async def _restart(self, outdated: SnapshotStore) -> SnapshotStore:
         """Replace the store by one that has replayed the earlier statements. Raises Conflict."""
         self._require_open()
-        if self._history is None:
+        if not self._history.is_intact:
             raise conflict()
         if self._history.is_empty:  # the replay cannot fail, so make room for it
             outdated.account.close()
@@ -357,6 +391,7 @@ class OpenTransaction:
             store.account.close()
             raise
         outdated.account.close()
+        self._forget_stale_lock()
         self._store, self._account = self._store and store, store.account
         store.snapshot_reader.begin(deadline)
         store.report_to(self._activity)
@@ -385,7 +420,7 @@ class OpenTransaction:
     # The end.
 
     async def commit(self) -> Timestamp:
-        store, history = self._require_open(), self._history
+        store = self._require_open()
         self._close()  # the transaction ends whatever the outcome
         steady_s, latest = self._context.reads.steady_s, self._activity.usage
         usage, began_s, has_failed = None, 0.0, True
@@ -393,10 +428,10 @@ class OpenTransaction:
             self._locks.begin_statement(is_commit=True)
             await self._locks.require_held(self._step())
             if not store.changes.touched:
-                return self._read_at(store)
+                return await self._end_without_changes(store)
             assert latest is not None
             usage, began_s = Usage(COMMIT, latest.now_ms, steady_s), steady_s()
-            timestamp = await usage.timed(self._commit(store, history, usage))
+            timestamp = await usage.timed(self._commit(store, usage))
         except Conflict as error:
             await self._prepare_retry(error)
             raise
@@ -406,9 +441,7 @@ class OpenTransaction:
         finally:
             if usage is not None:
                 self._activity.record(usage, steady_s() - began_s, has_failed=has_failed)
-            self._locks.release()
-            store.account.close()
-            self._activity.end()
+            self._release_all(store)
 
     async def _prepare_retry(self, error: BaseException) -> None:
         if isinstance(error, Conflict):
@@ -416,9 +449,15 @@ class OpenTransaction:
             deadline = in_ms(self._context.limits.timeout_ms)
             await undo_additions(self._context.named_graphs, self._activity, deadline)
 
-    async def _commit(
-        self, store: SnapshotStore, history: History | None, usage: Usage
-    ) -> Timestamp:
+    async def _end_without_changes(self, store: SnapshotStore) -> Timestamp:
+        if self._stale_lock is not None:
+            try:
+                await self._stale_lock.check_no_changes(store, self._step())
+            except Outdated as error:
+                raise conflict(error, self._locks.loss) from None
+        return self._read_at(store)
+
+    async def _commit(self, store: SnapshotStore, usage: Usage) -> Timestamp:
         usage.attempts = 1
         attempts = RetryLoop(self._context, self._step(), self._activity, self._locks)
         store.snapshot_reader.begin(attempts.deadline)  # a write set may look up unique keys
@@ -427,7 +466,7 @@ class OpenTransaction:
 
         async def end(store: SnapshotStore, _: None, item: TransactionItem | None) -> Timestamp:
             if item is None:
-                return self._read_at(store)
+                return await self._end_without_changes(store)
             return (await attempts.commit(store, item)).timestamp
 
         with self._admission.statement(self._activity):
@@ -435,14 +474,16 @@ class OpenTransaction:
                 try:
                     return await end(store, None, await commit_item(self._context, store))
                 except (Outdated, NameTaken) as error:
-                    if history is None or isinstance(error, NameTaken):
+                    if isinstance(error, NameTaken) or not self._history.may_replay(
+                        attempts.deadline
+                    ):
                         raise conflict(error, self._locks.loss) from None
                     failure = conflict(error, self._locks.loss)
                     await attempts.prepare_retry(store, error)
+            self._forget_stale_lock()
+            replay = partial(self._history.replay, self._context)
             try:
-                return await attempts.until_done(
-                    partial(self._replay_store, usage), partial(history.replay, self._context), end
-                )
+                return await attempts.until_done(partial(self._replay_store, usage), replay, end)
             except ReplayDiffers:
                 raise failure from None
 
@@ -456,14 +497,19 @@ class OpenTransaction:
         )
 
     def rollback(self) -> None:
-        if self._store is not None:
-            self._store.account.close()
-            self._locks.release()
+        if (store := self._store) is not None:
             self._close()
-            self._activity.end()
+            self._release_all(store)
+
+    def _release_all(self, store: SnapshotStore) -> None:
+        self._locks.release()
+        store.account.close()
+        self._forget_stale_lock()
+        self._history.drop()
+        self._activity.end()
 
     def _close(self) -> None:
-        self._store = self._history = None
+        self._store = None
         self._timers.clear(self._expire)
         self._slots.release(self._activity.tenant)
         for one in self._suspended.copy():
@@ -510,7 +556,6 @@ class OpenTransaction:
             self._suspended_at = asyncio.get_running_loop().time()
             self._move_deadline(self._grace_s)
         self._suspended.append(statement)
-        self._history = None
         statement.on_end = self._release
 
     def _release(self, statement: SuspendedStatement, has_failed: bool) -> None:

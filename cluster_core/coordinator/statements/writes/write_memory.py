@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from cluster_core.common.resources.memory import SETTING, Ceiling, MemoryBudget, Reservation
@@ -40,6 +40,8 @@ class MemoryAccount:
         self._bytes_max = bytes_max
         self._admitted_bytes = min(STEP_BYTES, bytes_max)
         self._written_bytes = 0
+        self._expendable_bytes = 0
+        self._expend: Callable[[], None] | None = None
         self._owned: list[Iterable[object]] = []
         self._postponed: PostponedCollection | None = None
 
@@ -58,6 +60,21 @@ class MemoryAccount:
         self.used_bytes += size_bytes
         if self.used_bytes <= self._admitted_bytes:
             return
+        try:
+            self._admit()
+        except (TooLarge, Overloaded):
+            if (expend := self._expend) is None:
+                raise
+            expendable_bytes, self._expendable_bytes, self._expend = self._expendable_bytes, 0, None
+            expend()
+            self.add(-expendable_bytes)
+
+    def add_expendable(self, size_bytes: int, expend: Callable[[], None]) -> None:
+        """Account for memory that ``expend`` frees, all of it, rather than let the rest fail."""
+        self._expendable_bytes, self._expend = self._expendable_bytes + size_bytes, expend
+        self.add(size_bytes)
+
+    def _admit(self) -> None:
         most = self._bytes_max
         if self.used_bytes > most:
             raise too_large(_NAME, most, "needs more than {:,} bytes of memory")
@@ -67,7 +84,8 @@ class MemoryAccount:
         try:
             self._reservation.resize(self.used_bytes)
         except Overloaded:
-            self._reservation.release()  # at once, so that the others can finish
+            if self._expend is None:
+                self._reservation.release()  # at once, so that the others can finish
             raise
         except TooLarge as error:
             what = "needs more memory than a server with {:,} bytes has for it"
@@ -88,4 +106,4 @@ class MemoryAccount:
             self._reservation.release()
         if self._postponed is not None:
             free_gradually(self._owned, self._postponed)
-        self._owned, self._postponed = [], None
+        self._owned, self._postponed, self._expend = [], None, None

@@ -14,8 +14,7 @@ from cluster_core.columns.reads import traversal
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.derived import gathers, sharding
-from cluster_core.coordinator.statements import results
-from cluster_core.coordinator.statements.execution import fragment_server, scatter
+from cluster_core.coordinator.statements.execution import fragment_server, history, scatter
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher import engine
@@ -621,7 +620,7 @@ def test_a_piece_has_a_memory_limit_and_never_writes(monkeypatch) -> None:
 @pytest.mark.parametrize("listed_max", [1_000, pytest.param(0, marks=pytest.mark.full)])
 def test_the_reads_of_pieces_enter_the_read_set(monkeypatch, listed_max) -> None:
     monkeypatch.setattr(fragment_server, "LISTED_READS_MAX", listed_max)
-    monkeypatch.setattr(results, "ROWS_MAX", 0)  # or a replay would hide harmless conflicts
+    monkeypatch.setattr(history, "ENTRY_BYTES", 1 << 60)  # or a replay would hide conflicts
     read = "PROFILE MATCH (p:Person {n: 1})-[r:KNOWS {step: 1}]->(q) RETURN q.score"
     conflicts = {
         "CREATE (:Other)-[:LIKES]->(:Other)": False,

@@ -246,7 +246,7 @@ async def test_only_writes_that_affect_the_read_set_conflict(
     harmless: str,
     harmful: str,
 ) -> None:
-    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "ENTRY_BYTES", 1 << 60)  # no history fits
     await rows(cluster, "CREATE (:A {n: 1})")
     first, second = cluster.begin_cypher(), cluster.begin_cypher()
     for one in (first, second):

@@ -189,6 +189,24 @@ async def test_a_streamed_read_conflicts_with_a_concurrent_write(cluster):
         await transaction.commit()
 
 
+@pytest.mark.parametrize("is_read_whole", [True, False])
+async def test_a_transaction_is_replayed_as_far_as_it_has_read_a_stream(cluster, is_read_whole):
+    await cluster.execute_cypher("CREATE (:P {v: -1}), (:Counter {n: 0})")
+    transaction = cluster.begin_cypher(stream=True)
+    first = await transaction.run(f"{NUMBERS} UNION ALL MATCH (p:P) RETURN p.v AS n")
+    await transaction.run("MATCH (p:P) RETURN count(p)")
+    if is_read_whole:
+        await rows_of(first)
+    else:
+        (await first.rest.next()).rest.close()
+        await cluster.execute_cypher("MATCH (p:P) SET p.v = -2")
+    increment = "MATCH (c:Counter) SET c.n = c.n + 1 RETURN c.n"
+    await cluster.execute_cypher(increment)
+    assert (await transaction.run(increment)).rows == [[2]]
+    await transaction.commit()
+    await require_all_released(cluster)
+
+
 async def test_a_write_transaction_streams_more_nodes_than_it_may_hold(cluster):
     for _ in range(2):
         await cluster.execute_cypher("UNWIND range(1, 2500) AS n CREATE (:P {v: n})")

@@ -202,7 +202,7 @@ async def test_matches_from_the_stores_index_are_paired_in_one_batch(node, monke
 )
 @pytest.mark.usefixtures("brief_locks")
 async def test_a_join_sees_changes_and_conflicts_with_them(node, monkeypatch, match):
-    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "ENTRY_BYTES", 1 << 60)  # no history fits
     read = f"UNWIND range(-70, -1) AS i MATCH {match} RETURN i"
     transaction = node.begin_cypher()
     assert (await transaction.run(read)).rows == []

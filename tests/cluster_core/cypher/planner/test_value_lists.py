@@ -172,7 +172,7 @@ READS = [
 )
 @pytest.mark.usefixtures("brief_locks")
 async def test_a_writer_conflicts_on_the_listed_keys_alone(node, monkeypatch, read, harmful):
-    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "ENTRY_BYTES", 1 << 60)  # no history fits
     await rows_of(node, "MATCH (n:Written) DELETE n")
     await rows_of(node, "CREATE (:Written {id: 1, hidden: true})")
     first, second = node.begin_cypher(), node.begin_cypher()

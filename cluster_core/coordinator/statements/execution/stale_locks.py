@@ -1,0 +1,101 @@
+"""Stale locks: keeps a transaction from acting on old data under a lock that it got too late.
+
+A transaction whose lock shows a stale snapshot moves to a new one by a replay. If that fails, it
+keeps its snapshot, since it may yet end without changes, which is serializable. But its client now
+believes that it sees the current state. "Check, lock, check again, send the mail" would send twice,
+and a ``SET`` back to the stale value would commit without being stored.
+
+So from then on, its statements also run in a *shadow*: a store on a new snapshot, with the same
+writes. The transaction fails if a statement has other rows there, or if only the shadow has changes
+to commit. Where there can be no shadow, it fails if anything that it has read has changed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import islice
+from typing import Final
+
+from cluster_core.common.scheduling.time_slice import in_slices
+from cluster_core.common.types import group_of
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.history import ITEMS_PER_TURN, History
+from cluster_core.coordinator.statements.execution.retry import run_once
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.write_sets import commit_item
+from cluster_core.coordinator.statements.results import encode_rows
+from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.errors import Outdated, RequestError
+
+__all__ = ["StaleLock"]
+
+_CAUSE: Final = "changed data before this one locked it"
+
+
+class StaleLock:
+    """Checks a transaction that has a stale lock. Its checks raise Outdated."""
+
+    def __init__(self, context: StatementContext, history: History, shadow: SnapshotStore) -> None:
+        self._context = context
+        self._history = history
+        self._shadow = shadow
+        self._applied = 0
+        """The number of the history's writes that have run in the shadow."""
+
+    def close(self) -> None:
+        self._shadow.account.close()
+
+    async def check_result(
+        self, statement: Statement, result: CypherResult, store: SnapshotStore
+    ) -> None:
+        """Check the result of a statement that is not yet in the history.
+
+        One that has created an index or written a file is past failing, and is left to the commit.
+        """
+        if not result.columns or statement.program.access == "schema" or store.has_side_effects:
+            return
+        deadline = store.snapshot_reader.deadline
+        if not (self._history.is_intact and store.is_repeatable and result.rest is None):
+            await self._validate(store, deadline)
+            return
+        await self._catch_up(deadline)
+        current = await self._run(statement, deadline)
+        if await _as_bag(current) != await _as_bag(result):
+            raise Outdated("a read under a lock is stale", cause=_CAUSE)
+
+    async def check_no_changes(self, store: SnapshotStore, deadline: float) -> None:
+        """Check that a transaction without net changes would have none on current data either."""
+        if not self._history.is_intact:
+            if any(not element.deleted for element in store.changes.touched.values()):
+                await self._validate(store, deadline)
+            return
+        await self._catch_up(deadline)
+        if await commit_item(self._context, self._shadow) is not None:
+            raise Outdated("a write under a lock would be lost", cause=_CAUSE)
+
+    async def _catch_up(self, deadline: float) -> None:
+        for statement in list(islice(self._history.writes(), self._applied, None)):
+            await self._run(statement, deadline)
+
+    async def _run(self, statement: Statement, deadline: float) -> CypherResult:
+        self._applied += statement.program.access == "write"
+        self._shadow.snapshot_reader.begin(deadline)
+        try:
+            return await run_once(self._context, statement, self._shadow)
+        except RequestError:
+            raise Outdated("a statement fails on current data", cause=_CAUSE) from None
+
+    async def _validate(self, store: SnapshotStore, deadline: float) -> None:
+        reader = store.snapshot_reader
+        assert reader.read_tracker is not None
+        read_set = reader.read_tracker.read_set(reader.timestamp, 0, store.node_usage)
+        by_group = [(group_of(partition), reads) for partition, reads in read_set]
+        await self._context.validation.validate(by_group, deadline)
+
+
+async def _as_bag(result: CypherResult) -> Counter[bytes]:
+    """Another snapshot may be read by another plan, which gives the rows in another order."""
+    bag = Counter[bytes]()
+    async for rows in in_slices(result.rows, ITEMS_PER_TURN):
+        bag.update(encode_rows(rows))
+    return bag
