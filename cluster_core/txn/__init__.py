@@ -3,7 +3,7 @@
 **Execution.** A write runs at the leader of its *home* partition (``executor.py`` for single
 operations, ``atomic.py`` for multi-operation transactions and statements). If it touches only that
 partition, it is one Raft log entry and needs no commit protocol. Transactions are one-shot: all
-their operations are known before the first lock is taken.
+their operations are known before the first intent is logged.
 
 **Two-phase commit** (``two_phase_commit.py``). The home's leader is the coordinator. Each other
 participant evaluates its parts and logs a *write intent*, which holds their locks and provisional
