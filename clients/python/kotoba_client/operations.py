@@ -94,7 +94,8 @@ class DeleteNode(Operation, tag="delete_node"):
 class MergeNode(Operation, tag="merge_node"):
     """Find or create the node with this unique key.
 
-    ``labels`` and ``properties`` are always applied, ``on_create`` only to a new node.
+    ``labels`` and ``properties`` are always applied. ``on_create`` is applied only to a new node,
+    where it overrides ``properties``.
     """
 
     label: str

@@ -319,7 +319,8 @@ export class Client {
 
   /**
    * Finds or creates the node with this unique key. Concurrent calls never create duplicates.
-   * `properties` and `labels` are always applied, `onCreate` only to a new node.
+   * `properties` and `labels` are always applied, `onCreate` only to a new node, where it
+   * overrides `properties`.
    */
   mergeNode<Shape>(
     label: string,

@@ -53,7 +53,7 @@ export type DeleteEdge = Naming<BatchDeleteEdge, "source_cid">;
 
 /**
  * Finds or creates the node with this unique key. `labels` and `properties` are always applied,
- * `on_create` only to a new node.
+ * `on_create` only to a new node, where it overrides `properties`.
  */
 export interface MergeNode extends ByKey {
   readonly op: "merge_node";

@@ -2509,7 +2509,7 @@ export interface components {
              *     }
              */
             properties?: components["schemas"]["Properties"];
-            /** @description Set only on creation. `properties` takes precedence. */
+            /** @description Set only on creation, and then overrides `properties`. */
             on_create?: components["schemas"]["Properties"];
         };
         BatchOperation: components["schemas"]["BatchCreateNode"] | components["schemas"]["BatchUpdateNode"] | components["schemas"]["BatchDeleteNode"] | components["schemas"]["BatchCreateEdge"] | components["schemas"]["BatchUpdateEdge"] | components["schemas"]["BatchDeleteEdge"] | components["schemas"]["BatchMergeNode"] | components["schemas"]["BatchMergeEdge"];
@@ -4173,7 +4173,7 @@ export interface components {
              *     }
              */
             properties?: components["schemas"]["Properties"];
-            /** @description Set only on creation. `properties` takes precedence. */
+            /** @description Set only on creation, and then overrides `properties`. */
             on_create?: components["schemas"]["Properties"];
         };
         /**

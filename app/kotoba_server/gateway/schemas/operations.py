@@ -227,7 +227,8 @@ class MergeNode(RequestModel):
     on_create: Annotated[
         Properties,
         Field(
-            default_factory=dict, description="Set only on creation. `properties` takes precedence."
+            default_factory=dict,
+            description="Set only on creation, and then overrides `properties`.",
         ),
     ]
 

@@ -86,7 +86,8 @@ class Writes(Base):
     ) -> OperationAnswer:
         """Find or create the node with this unique key. Concurrent calls never create duplicates.
 
-        ``properties`` and ``labels`` are always applied, ``on_create`` only to a new node.
+        ``properties`` and ``labels`` are always applied. ``on_create`` is applied only to a new
+        node, where it overrides ``properties``.
         """
         operation = MergeNode(label, key, named_values(properties), labels, named_values(on_create))
         return self.write(operation, idempotency_key)
