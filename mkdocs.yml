@@ -48,6 +48,7 @@ nav:
       - operate/kubernetes.md
       - operate/cluster.md
       - operate/upgrades.md
+      - operate/older-releases.md
       - operate/backup.md
       - operate/restore.md
       - operate/disaster-recovery.md
