@@ -90,7 +90,7 @@ def test_a_driver_program_prints_the_documented_output(
 @pytest.mark.parametrize(
     ("program", "printed"),
     programs_of(ROOT / "docs/use/embedding.md"),
-    ids=["cypher", "alone", "cluster"],
+    ids=["cypher", "alone", "cluster", "procedure"],
 )
 def test_an_embedding_program_prints_the_documented_output(
     program: str, printed: str, tmp_path: Path
