@@ -29,7 +29,7 @@ class ImportOptions:
         str | None,
         Option(
             "--from",
-            help="Copy a running Bolt database instead of files; see above.",
+            help="Copy a running Bolt database instead of files, e.g. neo4j://old-server:7687.",
             metavar="URL",
         ),
     ] = field(default=None, repr=False)  # it may contain a password
@@ -188,11 +188,13 @@ class ImportOptions:
     ] = field(default_factory=list)
     initial: Annotated[
         bool,
-        Option("--bulk", help="Bulk load into an empty database; see above."),
+        Option(
+            "--bulk", help="Load an empty database faster; it serves no other client meanwhile."
+        ),
     ] = False
     update: Annotated[
         bool,
-        Option("--update", help="Merge the files into existing data; see above."),
+        Option("--update", help="Merge the files into existing data, matching nodes by key."),
     ] = False
     node_keys: Annotated[
         list[str],
