@@ -150,6 +150,7 @@ class Merges:
     ) -> list[Outcome]:
         """Execute the operations independently and return their outcomes in order."""
         tries = [_MergeState(one) for one in asked]
+        repeatable: dict[Hashable, RetryError] = {}
         for at in range(0, len(tries), AT_ONCE):
             portion = tries[at : at + AT_ONCE]
             if at and asyncio.get_running_loop().time() >= deadline:
@@ -157,8 +158,13 @@ class Merges:
                     one.timeout_error = Overloaded(
                         "the operation did not start before the deadline; try again"
                     )
-            else:
-                await self._try(portion, eventual, deadline)
+                continue
+            for one in portion if repeatable else ():
+                one.outcome = repeatable.get(subject_of(one.asked))
+            await self._try([one for one in portion if one.outcome is None], eventual, deadline)
+            for one in portion:
+                if isinstance(one.outcome, RetryError) and one.subject is not None:
+                    repeatable[one.subject] = one.outcome
         return [one.outcome or one.timeout_error for one in tries]
 
     async def _try(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:

@@ -215,27 +215,29 @@ def edge_update(merge: MergeEdge, found: Digest) -> UpdateEdge:
 def dependency_groups(
     batch: Sequence[tuple[int, FindingOperation]],
 ) -> list[list[tuple[int, FindingOperation]]]:
-    """Split (position, operation) pairs into at most two groups that run one after the other.
+    """Split (position, operation) pairs into groups that run one after the other.
 
-    An operation that refers to a key merged earlier in the batch waits for it, as for a ref. So
-    does a later merge of the node that such an operation changes.
+    An operation that refers to a key merged earlier in the batch waits for that merge, as for a
+    ref. No operation is in an earlier group than its predecessor on the same subject.
     """
     if not any(one.keys for _, one in batch):
         return [list(batch)] if batch else []
-    merged: set[Hashable] = set()
-    changed_later: set[Hashable] = set()
-    first: list[tuple[int, FindingOperation]] = []
-    second: list[tuple[int, FindingOperation]] = []
+    merged_in: dict[Hashable, int] = {}
+    changed_in: dict[Hashable, int] = {}
+    groups: list[list[tuple[int, FindingOperation]]] = []
     for position, one in batch:
+        subject = subject_of(one)
+        level = changed_in.get(subject, 0)
+        for key in one.keys.values() if merged_in else ():
+            level = max(level, merged_in.get(_identity(key), -1) + 1)
+        if subject is not None:
+            changed_in[subject] = level
         if isinstance(one.operation, MergeNode):
-            merged.add(subject := subject_of(one))
-            is_dependent = subject in changed_later
-        else:
-            is_dependent = bool(merged) and not merged.isdisjoint(map(_identity, one.keys.values()))
-            if is_dependent and "cid" in one.keys:
-                changed_later.add(subject_of(one))
-        (second if is_dependent else first).append((position, one))
-    return [first, second] if second else [first]
+            merged_in[subject] = level
+        if level == len(groups):
+            groups.append([])
+        groups[level].append((position, one))
+    return groups
 
 
 def subject_of(asked: FindingOperation) -> Hashable:

@@ -14,6 +14,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.requests.operations import (
     BatchOperation,
+    DeleteNode,
     OperationResult,
     UpdateNode,
 )
@@ -60,6 +61,7 @@ def batch(node, operations, **options):
     return node.ask(lambda cluster: cluster.execute_batch(operations, **options))
 
 
+DELETE_FIRST = FindingOperation(DeleteNode(b""), {"cid": key(1)})
 BLOCKED_FIRST = {
     "merges": lambda _: [merge(2, FIRST), merge(2, ONLY_STATE)],
     "merges that create": lambda _: [merge(9, FIRST), merge(9, ONLY_STATE)],
@@ -114,8 +116,12 @@ def test_an_operation_fails_with_an_earlier_one_that_the_client_may_repeat(idemp
             ],
             "MATCH (u:User {id: 2}) RETURN u.n",
         ),
+        (
+            [merge(1, {}), DELETE_FIRST, merge(1, {}), merge_edge({"n": 5})],
+            "MATCH ()-[r:KNOWS]->() RETURN r.n",
+        ),
     ],
-    ids=["edge merges", "merges and updates", "updates that move a key"],
+    ids=["edge merges", "merges and updates", "updates that move a key", "a node made again"],
 )
 def test_the_last_operation_on_an_entity_wins(operations, read, idempotency_key):
     async def scenario(world):
