@@ -64,7 +64,7 @@ from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
 from cluster_core.cypher.runtime.result import ResultBuffer
-from cluster_core.cypher.statements import Access, Program, Table
+from cluster_core.cypher.statements import Access, Program, Table, Traits
 from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, TooLarge
@@ -256,6 +256,9 @@ class _QueryProgram:
         self.review = review(query, self._info, text)
         starts_with_only_write = self._query.writes and self._starts_with_only_write()
         self.node_usage = node_usage(self._query, self._info)
+        self.traits = Traits(
+            bool(self._info.graphs or self._info.procedures), self._info.summarizes
+        )
         self._rewrite(Assumptions())
         self._syntax = None if self._folder is None else query
         self._specialized: dict[Hashable, _QueryProgram] = {}

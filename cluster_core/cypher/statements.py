@@ -34,6 +34,7 @@ __all__ = [
     "ResultStream",
     "Statement",
     "Table",
+    "Traits",
 ]
 
 Access = Literal["read", "write", "schema"]
@@ -79,6 +80,15 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     """In the first part of a streamed result: the other parts. The caller must close it."""
 
 
+class Traits(NamedTuple):
+    """What concurrency control needs to know of a statement's text."""
+
+    reads_graph: bool = False
+    """It has a pattern or a procedure."""
+    summarizes: bool = False
+    """It aggregates or ranks rows before it writes, so any new match may change its result."""
+
+
 class Program(Protocol):
     """A prepared statement. It keeps no execution state, so concurrent runs can share it."""
 
@@ -117,6 +127,9 @@ class Program(Protocol):
     def node_usage(self) -> NodeUsage | None:
         """The labels and properties of nodes that it reads, or None for all."""
         ...
+
+    @property
+    def traits(self) -> Traits: ...
 
     @property
     def is_autonomous(self) -> bool:

@@ -81,6 +81,8 @@ class _ProjectionBinder:
             SortKey(self._sort_key(key.expression, both), key.descending) for key in clause.order
         ]
         self.info.has_choices |= bool(clause.order and clause.limit)
+        is_summary = result.aggregates or (clause.order and clause.limit)
+        self.info.summarizes |= bool(is_summary) and not self.info.writes
         result.skip = bind_row_count(clause.skip, both, "SKIP")
         result.limit = bind_row_count(clause.limit, both, "LIMIT")
         bound: list[bound_tree.Clause] = [result]

@@ -48,6 +48,8 @@ class StatementInfo:
     """The number of updating clauses."""
     has_updates: bool = False
     """True if not only procedures write."""
+    summarizes: bool = False
+    """True if it aggregates, or has ``ORDER BY`` with ``LIMIT``, before its first write."""
     prefix_clauses: int = 0
     """The number of logical operators before the first that writes."""
     writes_in_transactions: int = 0

@@ -18,7 +18,7 @@ from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
-from cluster_core.cypher.statements import Access, PlanStep, Program, Table
+from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 
@@ -32,6 +32,7 @@ class AdministrationProgram:
 
     reads_files = in_transactions = is_autonomous = may_batch = False
     node_usage = None
+    traits = Traits()
     fingerprint = ""
     review = NOTHING_TO_REVIEW
     columns = ()

@@ -12,7 +12,7 @@ from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.statements import Access, PlanStep, Program, Table
+from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 
@@ -25,6 +25,7 @@ class SchemaProgram:
     reads_files = False
     in_transactions = is_autonomous = may_batch = False
     node_usage = None
+    traits = Traits()
     columns = ()
     fingerprint = ""
     review = NOTHING_TO_REVIEW

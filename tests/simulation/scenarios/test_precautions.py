@@ -147,3 +147,24 @@ def test_lock_waits_count_against_the_timeout_only_under_hold(config, commits):
         assert await cypher(nodes[0], "MATCH (u:User) RETURN sum(u.n)") == [[commits]]
 
     play(1, scenario, config=config)
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ["MATCH (u:User) WITH sum(u.n + 1) AS n CREATE (:Report {n: n}) RETURN n"],
+        ["MATCH (u:User) WITH u ORDER BY u.name LIMIT 1 SET u.n = 1 RETURN u.name"],
+        ["MATCH (u:User) RETURN count(u)", "CREATE (:User {name: 'next'})"],
+    ],
+)
+def test_a_transaction_that_has_summarized_a_search_keeps_its_reservation(statements):
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        session = Session(node)
+        for statement in statements:
+            await session.run(statement)
+        inserted = await waiting(cypher(other, "CREATE (:User {name: 'a', n: 0})"), 2)
+        await session.commit()
+        await inserted
+
+    play(1, scenario)

@@ -6,10 +6,10 @@ import pytest
 
 from cluster_core.coordinator.statements.execution import history
 from cluster_core.errors import Conflict
-from cluster_core.graph.requests.operations import CreateEdge
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S
-from tests.simulation.harness.world import play
-from tests.simulation.schedules.lock_waits import LOCK, outcome_of
+from tests.simulation.harness.world import SIM_CONFIG, play
+from tests.simulation.schedules.lock_waits import HOLD, LOCK, outcome_of
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.steps import execute, read, update
 
@@ -68,6 +68,32 @@ def test_a_transaction_with_a_stale_lock_commits_if_it_neither_sees_nor_loses_an
     async def scenario(world):
         session, _, x = await after_a_stale_lock(world)
         await session.run(statement, x=x)
+        await session.commit()
+
+    play(1, scenario)
+
+
+@pytest.mark.usefixtures("any_history")
+@pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
+@pytest.mark.parametrize("statement", ["UNWIND range(1, 3) AS i RETURN i", "SHOW TRANSACTIONS"])
+def test_a_stale_lock_fails_nothing_that_reads_no_graph(statement, config):
+    async def scenario(world):
+        session, _, _ = await after_a_stale_lock(world)
+        await session.run(statement)
+        await session.commit()
+
+    play(1, scenario, config=config)
+
+
+def test_a_write_that_matched_nothing_before_the_lock_is_not_lost():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        session = Session(node)
+        await session.run("MATCH (j:Job) SET j.owner = 'me'")
+        await session.run(READ, x=x)
+        await execute(other, CreateNode(("Job",), {}))
+        await update(other, x, n=1)
+        await session.run(LOCK, x=x)
         await session.commit()
 
     play(1, scenario)

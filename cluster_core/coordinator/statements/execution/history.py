@@ -16,14 +16,14 @@ from typing import Final
 
 from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.common.scheduling.scheduler import give_way
-from cluster_core.common.scheduling.time_slice import in_slices
+from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import parts_of
-from cluster_core.coordinator.statements.results import encode_rows
+from cluster_core.coordinator.statements.results import are_scalars, encode_rows
 from cluster_core.cypher.sizes import weight
-from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import Conflict, RequestError, TooLarge
 from cluster_core.graph.model.values import encode_message
@@ -33,7 +33,11 @@ __all__ = ["History", "ReplayDiffers"]
 ENTRY_BYTES: Final = 1_024
 """The memory of one statement, besides its text and its parameters."""
 ITEMS_PER_TURN: Final = 500
-"""The rows that are hashed, or the items of a parameter that are weighed, between yields."""
+"""The rows, or the items of a list, that are encoded or weighed at once."""
+BYTES_PER_TURN: Final = 32 << 10
+"""So much of a result is hashed between yields."""
+
+_NO_EFFECTS: Final = Effects()
 
 
 class ReplayDiffers(Conflict):
@@ -51,19 +55,21 @@ class Observation:
 
     def __init__(self) -> None:
         self.row_count = 0
-        self.is_complete = False
+        self.is_complete = self.has_written = False
         self.elapsed_ms = 0.0
         self._hash = sha256()
 
     async def add(self, part: CypherResult, *, is_last: bool, rows_max: int | None = None) -> None:
         rows = part.rows if rows_max is None else part.rows[: rows_max - self.row_count]
-        for at in range(0, len(rows), ITEMS_PER_TURN):
-            if at:
+        unpaused_bytes = 0
+        for piece in _pieces(rows):
+            self._hash.update(piece)
+            if (unpaused_bytes := unpaused_bytes + len(piece)) > BYTES_PER_TURN:
+                unpaused_bytes = 0
                 await give_way()
-            self._hash.update(b"".join(encode_rows(rows[at : at + ITEMS_PER_TURN])))
         self.row_count, self.elapsed_ms = self.row_count + len(rows), part.elapsed_ms
         if is_last:
-            self.is_complete = True
+            self.is_complete, self.has_written = True, part.operations != _NO_EFFECTS
             summary = part.columns, part.effects, part.operations, part.bound
             self._hash.update(encode_message(summary))
 
@@ -90,8 +96,9 @@ class History:
         elapsed_ms = sum(observed.elapsed_ms for _, observed, _ in self._entries)
         return self.is_intact and elapsed_ms <= left_ms(deadline)
 
-    def writes(self) -> Iterator[Statement]:
-        return (entry[0] for entry in self._entries if entry[0].program.access == "write")
+    def writes(self) -> list[Statement]:
+        """Return the statements that have created, assigned or deleted something."""
+        return [statement for statement, observed, _ in self._entries if observed.has_written]
 
     def drop(self) -> None:
         self.is_intact, self._entries, self._size_bytes = False, [], 0
@@ -135,6 +142,27 @@ class History:
                 raise ReplayDiffers(number) from None
             if not again.equals(observed):
                 raise ReplayDiffers(number)
+
+
+def _pieces(rows: list[list[Datum]]) -> Iterator[bytes]:
+    """Encode ``rows`` in short steps. Equal rows give equal bytes, whatever rows are near them."""
+    for chunk in in_chunks(rows, ITEMS_PER_TURN) if len(rows) > ITEMS_PER_TURN else (rows,):
+        if are_scalars(chunk):
+            yield from map(encode_message, chunk)
+            continue
+        for row in chunk:
+            if not any(map(_is_long, row)):
+                yield from encode_rows([row])
+                continue
+            for value in row:
+                items = value if _is_long(value) else [value]
+                yield encode_message([_is_long(value), len(items)])
+                for items_chunk in in_chunks(items, ITEMS_PER_TURN):
+                    yield from encode_rows([items_chunk])
+
+
+def _is_long(value: Datum) -> bool:
+    return type(value) is list and len(value) > ITEMS_PER_TURN
 
 
 async def _replay_stream(

@@ -2,9 +2,10 @@
 
 A reservation lets a transaction commit, but it may cover far more than matters: a search by
 ``toLower(u.name)`` reserves every ``:User``, and so holds back all inserts. A transaction that has
-changed little, and can be replayed, seldom needs that. Its reservation is a mere *precaution*, with
-a lease: it lapses once the transaction has waited ``LEASE_S`` for it, or ``LEASE_S`` after the
-response. A client that commits promptly is thus protected, and an idle one delays nobody for long.
+changed little, and can be replayed, seldom needs that, unless it has aggregated a search. Its
+reservation is a mere *precaution*, with a lease: it lapses once the transaction has waited
+``LEASE_S`` for it, or ``LEASE_S`` after the response. A client that commits promptly is thus
+protected, and an idle one delays nobody for long.
 
 The locks stay, and so do the searches of ``MERGE``, which play the part of locks.
 """

@@ -120,6 +120,8 @@ class OpenTransaction:
         self._fingerprints: dict[str, None] = {}
         self._history = History()
         self._stale_lock: StaleLock | None = None
+        self._has_summarized = False
+        """True once a result depends on every match of a search."""
         self._speculated: str | None = None
         """The text of the first statement, while the store has its closed snapshot."""
         self._whole_ms = timeout_ms or context.limits.open_transaction_ms
@@ -180,13 +182,15 @@ class OpenTransaction:
                 if len(self._fingerprints) < FINGERPRINTS_MAX:
                     self._fingerprints[prepared.program.fingerprint] = None
             result, store = await self._execute(prepared, store, is_first=is_first)
+            if isinstance(stream := result.rest, SuspendedStatement):
+                self._adopt(stream)
             if self._activity.client.wants_notifications:
                 has_changes = bool(store.changes.touched)
                 result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
             if not self._is_read_only:
                 observed = await self._history.keep(prepared, result, store)
-                if observed is not None and isinstance(result.rest, SuspendedStatement):
-                    result.rest.on_part = observed.add
+                if observed is not None and isinstance(stream, SuspendedStatement):
+                    stream.on_part = observed.add
         except BaseException as error:
             self.rollback()
             await self._prepare_retry(error)
@@ -195,8 +199,6 @@ class OpenTransaction:
             if not self.is_open:  # the statement may have taken memory since the rollback
                 self._account.close()
                 self._locks.release()
-        if isinstance(result.rest, SuspendedStatement):
-            self._adopt(result.rest)
         return replace(result, asked_session=self._session)
 
     async def _execute(
@@ -264,12 +266,12 @@ class OpenTransaction:
         if self._is_read_only or not (self.is_open and may_write):
             return True
         deadline, is_contended = store.snapshot_reader.deadline, self._is_contended(statement)
+        if statement.program.traits.summarizes and (tracker := store.snapshot_reader.read_tracker):
+            self._has_summarized |= tracker.has_recent_search
+        will_replay = self._history.is_intact and store.is_repeatable and not self._has_summarized
         if writes or store.changes.has_read_locks:
             return await self._locks.before_response(
-                store,
-                deadline,
-                is_contended=is_contended,
-                is_replayable=self._history.is_intact and store.is_repeatable,
+                store, deadline, is_contended=is_contended, will_replay=will_replay
             )
         if is_contended and result.rest is None:
             return await self._locks.after_search(store, deadline)
@@ -285,15 +287,13 @@ class OpenTransaction:
         try:
             return await self._restart(stale)
         except (ReplayDiffers, Overloaded):
-            if self._context.limits.lock_waits == "hold":
-                raise
             return None
 
     def _note_stale_lock(self) -> None:
         shadow = self._new_store()
         shadow.snapshot_reader.oldest = self._locks.floor
-        self._forget_stale_lock()
-        self._stale_lock = StaleLock(self._context, self._history, shadow)
+        self._stale_lock = self._stale_lock or StaleLock(self._context, self._history)
+        self._stale_lock.move_to(shadow)
 
     def _forget_stale_lock(self) -> None:
         if self._stale_lock is not None:

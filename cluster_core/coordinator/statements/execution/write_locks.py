@@ -168,18 +168,21 @@ class WriteLocks:
         return await self._claim(store, await self._build(store, Extent.LOCKS), deadline)
 
     async def before_response(
-        self, store: SnapshotStore, deadline: float, *, is_contended: bool, is_replayable: bool
+        self, store: SnapshotStore, deadline: float, *, is_contended: bool, will_replay: bool
     ) -> bool:
-        """Lock the targets of a statement in an explicit transaction, and perhaps reserve."""
+        """Lock the targets of a statement in an explicit transaction, and perhaps reserve.
+
+        ``will_replay`` means that a replay is possible, and likely to give the same results.
+        """
         if not self._is_optimistic:
-            is_current = await self._lock_and_reserve(store, deadline, is_contended, is_replayable)
+            is_current = await self._lock_and_reserve(store, deadline, is_contended, will_replay)
             if not self._is_optimistic:
                 return is_current
             self._builder = None
         return self.failures > 0 or await self._are_targets_current(store, deadline)
 
     async def _lock_and_reserve(
-        self, store: SnapshotStore, deadline: float, is_contended: bool, is_replayable: bool
+        self, store: SnapshotStore, deadline: float, is_contended: bool, will_replay: bool
     ) -> bool:
         changes, builder = store.changes, self._builder_of(store)
         reserving, has_changes = self._context.claimants.reserving, bool(changes.touched)
@@ -190,7 +193,7 @@ class WriteLocks:
         is_needed = (
             is_demanded
             or len(changes.touched) + len(changes.locked) > CHANGES_MAX
-            or (has_changes and not is_replayable)
+            or (has_changes and not will_replay)
         )
         is_worthwhile = is_needed or not (self._precaution and self._precaution.has_lapsed)
         reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))

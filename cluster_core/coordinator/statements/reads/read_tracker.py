@@ -146,6 +146,10 @@ class ReadTracker:
     def begin_statement(self) -> None:
         self._recent.clear()
 
+    @property
+    def has_recent_search(self) -> bool:
+        return bool(self._recent or self._deferred)
+
     def is_recent(self, search: PredicateRead) -> bool:
         """Return True if the current statement has contributed to one of :meth:`searches`."""
         return (search.kind, search.labels, tuple(search.ranges)) in self._recent

@@ -12,7 +12,7 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.statements import Access, CypherResult, Statement, Table
+from cluster_core.cypher.statements import Access, CypherResult, Statement, Table, Traits
 from cluster_core.cypher.store import Search, Store
 from cluster_core.cypher.values import Datum
 
@@ -30,6 +30,7 @@ class _Function:
     requirements = Requirements()
     fingerprint = "function"
     node_usage = None
+    traits = Traits(reads_graph=True)
 
     @property
     def may_batch(self) -> bool:

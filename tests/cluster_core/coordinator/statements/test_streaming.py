@@ -9,6 +9,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import streaming
+from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import result as result_buffer
@@ -204,6 +205,18 @@ async def test_a_transaction_is_replayed_as_far_as_it_has_read_a_stream(cluster,
     await cluster.execute_cypher(increment)
     assert (await transaction.run(increment)).rows == [[2]]
     await transaction.commit()
+    await require_all_released(cluster)
+
+
+async def test_a_statement_that_is_cancelled_while_it_is_recorded_leaves_no_stream(
+    cluster, monkeypatch
+):
+    async def cancelled(*_):
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(History, "keep", cancelled)
+    with pytest.raises(asyncio.CancelledError):
+        await cluster.begin_cypher(stream=True).run(NUMBERS)
     await require_all_released(cluster)
 
 
