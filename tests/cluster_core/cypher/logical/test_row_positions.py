@@ -49,6 +49,7 @@ ORDERED = [
     f"{HOP} WITH * ORDER BY p.i",
     f"{HOP} WITH * ORDER BY p.same, p.i, p",
     f"{LISTED} WITH * ORDER BY p.same",
+    "MATCH path = (:N {i: 1})-[*0..]->(p)-->(c) WITH * ORDER BY length(path)",
     f"MATCH (n:N) WHERE n.i < 3 {LISTED}",
     f"{LISTED} WITH DISTINCT p, c",
     f"{LISTED} MATCH (n:N) WHERE n.i < 3 WITH p, c, count(n) AS others",
