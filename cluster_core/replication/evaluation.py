@@ -35,7 +35,6 @@ from cluster_core.replication.locking.intents import Intent, encode_intent
 from cluster_core.replication.locking.locks import LockTable
 from cluster_core.replication.locking.segments import SegmentIndex, is_segment
 from cluster_core.replication.locking.waiting_writes import WaitingWrites
-from cluster_core.replication.locking.writer_queue import WriterQueue
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.dead_spans import DeadSpans
@@ -70,7 +69,6 @@ class Evaluation:
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
-        self.writers = WriterQueue()
         self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
@@ -350,8 +348,6 @@ class Evaluation:
         versions, self._last_writer = self._versions, at
         if timestamp > self._last_written:
             self._note_written(timestamp)
-        if self.writers.held:
-            self.writers.written(writes)
         for user_key, value in writes:
             if not value and user_key in versions and keys.is_entity(user_key):
                 self._owners[user_key] = self.owner(user_key)

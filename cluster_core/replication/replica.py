@@ -266,7 +266,6 @@ class Replica:
             if self.evaluation is not None:
                 lost = NoLeader("leadership was lost; ask again")
                 self.evaluation.locks.abandon(lost)
-                self.evaluation.writers.abandon()
                 self.scope.claims.abandon(self.group)
                 self.evaluation = None
                 self._fail_durable_waiters()
@@ -723,6 +722,5 @@ class Replica:
         self._role_waiters.tell(None)
         if self.evaluation is not None:
             self.evaluation.locks.abandon(error)
-            self.evaluation.writers.abandon()
             self.scope.claims.abandon(self.group)
             self.evaluation = None

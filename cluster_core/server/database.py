@@ -70,7 +70,6 @@ from cluster_core.server.budgets import Budgets
 from cluster_core.server.events import EventReporter
 from cluster_core.storage.database_folders import database_folder
 from cluster_core.topology.membership.bootstrap import InitialCluster
-from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.claims.claimant import Claimants
 from cluster_core.txn.detach import EdgeDeletion
@@ -179,7 +178,6 @@ class Database:
         self.validation = ValidationRounds(
             self.router, self.leaders, clock, config.limits, self.claimants.leader
         )
-        self.advisory_locks = AdvisoryLocks(self.router)
         deletion = EdgeDeletion(self.router, self.engine, clock, config)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
         self.recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
@@ -389,7 +387,6 @@ class Database:
             self._server.budgets.governor,
             self.validation,
             self.claimants,
-            self.advisory_locks,
             self._server.budgets.admission,
             self.name,
             self._named_graphs,

@@ -36,7 +36,6 @@ from cluster_core.replication.locking.locks import Priority
 from cluster_core.replication.quorum_rounds import QuorumRounds, Round
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
-from cluster_core.txn.advisory_locks import EntityKey
 from cluster_core.txn.claims.leader import ClaimLeader, ClaimRequest
 from cluster_core.txn.read_validation import conflicting_writer, validate_read_set
 
@@ -50,8 +49,8 @@ class _Check(msgspec.Struct, array_like=True, frozen=True):
     commit: Timestamp
     priority: Priority
     owner: int = 0
-    locks: list[EntityKey] = []
-    """The advisory locks that a server of release 0.5 asks for, as ``owner``."""
+    locks: list[tuple[GroupId, bytes]] = []
+    """Ignored, like ``owner``. Release 0.5 sends both, and they keep ``claim`` in its position."""
     claim: ClaimRequest | None = None
 
 
@@ -236,11 +235,7 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
         return commit <= self._clock.latest and self._clock.is_covered(commit)
 
     def _lock(self, check: _Check) -> None:
-        leading = self._router.leading
-        is_free = all(
-            leading(group)[1].writers.try_lock(key, check.owner) for group, key in check.locks
-        )
-        if not (is_free and (check.claim is None or self._claims.try_grant(check.claim))):
+        if check.claim is not None and not self._claims.try_grant(check.claim):
             error = Conflict("another transaction is changing this entity")
             error.is_locked = True
             raise error

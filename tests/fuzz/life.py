@@ -35,7 +35,6 @@ from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, Delet
 from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
 from cluster_core.server.ready_servers import _READY
-from cluster_core.storage import keys
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
@@ -172,7 +171,7 @@ async def _commit_large_transactions(cluster: KotobaCluster) -> None:
 
 
 async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
-    """Take and release claims, also in a validation round, and the locks of older releases."""
+    """Take and release claims, also in a validation round."""
     await asyncio.sleep(CLOSED_S)
     for vertex in vertices:
         await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
@@ -180,14 +179,6 @@ async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
     await session.run("MERGE (:Reserved {n: 1})")
     await asyncio.sleep(2 * LEASE_S)
     await session.rollback()
-
-    async def lock(cluster: KotobaCluster) -> None:
-        locks = cluster.node.default.advisory_locks
-        entities = [(group, keys.entity(group, bytes(8))) for group in node.world.groups[1:]]
-        await locks.lock(1, entities, within(1), within(1))
-        locks.unlock(1, entities)
-
-    await node.ask(lock)
 
 
 async def _deadlock(world: World, vertices: list[Digest]) -> None:

@@ -384,7 +384,7 @@ async def assert_no_dangling_relationship(urls):
 @pytest.mark.full
 @pytest.mark.timeout(900)
 def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
-    """Advisory locks give way to claims when the cluster version rises, also in a transaction."""
+    """Writers of both releases commit throughout, also a transaction that spans the upgrade."""
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
     _, current = start_from(previous_release, cluster)
     addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}

@@ -44,7 +44,7 @@ REPARTITIONING: Final = 10
 """A standby may have another partition count, and the cursor of a scan names its count."""
 
 VALIDATION_ROUNDS: Final = 9
-"""Leaders validate read sets without a log entry, and queue the writers of an entity."""
+"""Leaders validate read sets without a log entry."""
 
 SINGLE_PREPARE_RESPONSE: Final = 9
 """A participant responds to a prepare only once, when its intents are applied."""

@@ -162,7 +162,7 @@ class Watch:
         """Return True if all replicas have caught up.
 
         In each group, all have applied the same, entire log. No replica is being replaced by a
-        snapshot, no intent is unresolved, and every claim and advisory lock has ended.
+        snapshot, no intent is unresolved, and every claim has ended.
         """
         if any(
             node.founded is not None and node.founded.host.is_renewing for node in self._world.nodes
@@ -171,11 +171,7 @@ class Watch:
         groups: dict[GroupId, set[int]] = {}
         for view in self._views():
             groups.setdefault(view.group, set()).update((view.applied, view.last_written))
-            evaluation = view.replica.evaluation
-            is_locked = view.replica.scope.claims.holders or (
-                evaluation and evaluation.writers.held
-            )
-            if len(view.replica.intents) or is_locked:
+            if len(view.replica.intents) or view.replica.scope.claims.holders:
                 return False
         return all(len(positions) == 1 for positions in groups.values())
 

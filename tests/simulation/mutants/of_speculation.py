@@ -108,7 +108,7 @@ def validates_no_unique_keys(patch):
     patch.setattr(ReadTracker, "unique_keys", lambda *_: None)
 
 
-def trusts_an_advisory_lock(patch):
+def trusts_its_locks(patch):
     """A transaction that has taken its locks commits without validation."""
     commit = RetryLoop.commit
 
@@ -181,7 +181,7 @@ MUTANTS = [
         open_transactions.duplicate_a_new_key,
     ),
     _seen_by(
-        trusts_an_advisory_lock,
+        trusts_its_locks,
         "a commit validates its reads even if it has locked them",
         lock_waits.pass_an_idle_holder,
     ),

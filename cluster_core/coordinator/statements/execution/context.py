@@ -35,7 +35,6 @@ from cluster_core.files.files import CsvFiles
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.results import ServedConsistency
-from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.claims.claimant import Claimants
 from cluster_core.txn.validation_round import ValidationRounds
 
@@ -61,7 +60,6 @@ class StatementContext:
     governor: ResourceGovernor
     validation: ValidationRounds
     claimants: Claimants
-    advisory_locks: AdvisoryLocks
     admission: Admission
     database: str
     named_graphs: NamedGraphs

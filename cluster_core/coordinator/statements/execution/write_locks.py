@@ -29,6 +29,8 @@ Unless the transaction needs that reservation, it soon lapses (``precaution.py``
 Under ``yield``, an explicit transaction that was passed, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
 its locks would block again. Such a statement only validates its targets.
+
+Below cluster version ``CLAIMS``, a transaction claims nothing, and relies on validation alone.
 """
 
 from __future__ import annotations
@@ -36,9 +38,9 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.scheduling.deadlines import part_way, within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versioning.versions import CLAIMS, VALIDATION_ROUNDS
+from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -52,9 +54,7 @@ from cluster_core.cypher.values import Element
 from cluster_core.errors import KotobaError, Outdated
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.entities import Vertex
-from cluster_core.replication.locking.claims import Claim, group_of_key
-from cluster_core.storage import keys
-from cluster_core.txn.advisory_locks import LOCKS_MAX, EntityKey
+from cluster_core.replication.locking.claims import Claim
 from cluster_core.txn.claims.claimant import Claimant, Loss, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
@@ -89,7 +89,6 @@ class WriteLocks:
     _losses = 0
     _may_skip = _is_optimistic = False
     """True during a statement that may respond without claims, and once such statements do."""
-    _advisory: tuple[EntityKey, ...] = ()
 
     def __init__(self, context: StatementContext, activity: Activity) -> None:
         self._context = context
@@ -148,10 +147,7 @@ class WriteLocks:
             self._claimant.end()
         if self._precaution is not None:
             self._precaution.stop()
-        if self._advisory:
-            self._context.advisory_locks.unlock(self._activity.number, self._advisory)
-        self._claimant, self._builder, self._advisory = None, None, ()
-        self._precaution = None
+        self._claimant = self._builder = self._precaution = None
 
     # Claiming.
 
@@ -313,7 +309,7 @@ class WriteLocks:
     ) -> bool:
         since = store.snapshot_reader.timestamp
         if not self._has_claims:
-            return await self._queue(claim, since, deadline)
+            return True
         claimant = self._claimant
         claim = claim.beyond(Claim() if claimant is None else claimant.claimed)
         if claim or (claimant is not None and claimant.needs_renewal):
@@ -331,20 +327,6 @@ class WriteLocks:
         claimant.give_up()
         self._is_optimistic = True
         return True
-
-    async def _queue(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
-        """Take advisory locks instead, in a cluster with servers of an earlier release."""
-        entities = [(group_of_key(key), key) for key in claim.locks if keys.is_entity(key)]
-        wanted = [entity for entity in entities if entity not in self._advisory]
-        is_served = self._context.router.cluster_version() >= VALIDATION_ROUNDS
-        if not (is_served and 0 < len(wanted) <= LOCKS_MAX):
-            return True
-        self._advisory += tuple(wanted)
-        newest = await self._context.advisory_locks.lock(
-            self._activity.number, wanted, part_way(deadline, 0.75), part_way(deadline, 0.85)
-        )
-        self._floor = max(self._floor, newest)
-        return newest <= since
 
 
 def _has_searched(store: SnapshotStore) -> bool:

@@ -2,7 +2,7 @@
 
 Checked at quiescence:
 
-- No intent, claim or advisory lock is left, and no outcome of a partly resolved transaction.
+- No intent or claim is left, and no outcome of a partly resolved transaction.
 - A replica's in-memory transaction records equal the stored ones. A record that is missing from
   memory would never be finished.
 - An edge has its record and its adjacency entries at both source and target, or none of the three.
@@ -36,8 +36,6 @@ class TransactionAtomicity:
                 stored = dict(view.table(keys.RECORD))
                 assert view.replica.records == stored, f"{view.node}, group {view.group}: records"
             assert not view.replica.scope.claims.holders, f"{view.node}: claims are left"
-            if (evaluation := view.replica.evaluation) is not None:
-                assert not evaluation.writers.held, f"{view.node}: advisory locks are left"
         self._check_edges(list(groups.values()))
 
     def _check_edges(self, groups: list[ReplicaView]) -> None:
