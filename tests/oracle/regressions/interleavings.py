@@ -62,14 +62,16 @@ _WRITES: Final = ("scan", "key", "insert", "MERGE")
 def schedules(chance: random.Random) -> Iterator[Schedule]:
     for number in count(1):
         topic, user = chance.choice([*_STATEMENTS, "scan"]), chance.randrange(_SHARED)
+        if has_batch := number % _BATCH_EVERY == 0:
+            topic = chance.choice((topic, "scan", "lock"))  # the last two often block it
         programs, clients = [_transaction(chance, 1, topic, user)], chance.choice((2, 3))
-        if number % _BATCH_EVERY == 0:
+        if has_batch:
             topic += ", JSON batch"
             if chance.random() < 0.5:
                 programs.append([_batch_of_one_key(chance)])
             else:
                 programs.append([_batch_of_all_slots(user)])
-                clients = 3
+                programs.append([_statement(chance, 3, "insert", user)])
         for client in range(len(programs) + 1, clients + 1):
             user = chance.randrange(_SHARED)
             if chance.random() < 0.5:
