@@ -5,6 +5,9 @@
 2. If the two end with the same results and graph, whoever has waited, so must the subject.
 3. As an exception to 1, a transaction may fail with ``Outdated`` if the previous release gave it
    other results than Neo4j, or stored another graph.
+4. As an exception to 2, a commit may fail with ``Outdated`` if the previous release held back
+   another client that neither Neo4j nor the subject holds back. That client has then really written
+   first, and changed what the transaction had returned.
 
 Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must end as the previous
 release does: on this schedule, or with one client after the other, which corrects a wrong result.
@@ -19,7 +22,7 @@ from typing import Final
 
 from tests.oracle.regressions.confirmation import Deviation, against_all
 from tests.oracle.report import only_in
-from tests.oracle.schedules import Event, Idle, Schedule, Trace
+from tests.oracle.schedules import COMMIT, Event, Idle, Schedule, Trace
 
 __all__ = ["judge", "judge_without_neo4j", "serial_traces"]
 
@@ -64,7 +67,9 @@ def _regressions(
         expected, actual = previous.events[index], subject.events[index]
         if not _corrects(schedule, actual, neo4j, previous):
             found[_aspect(expected, actual)] = _contrast(expected, actual)
-    if _ending(previous) == _ending(neo4j):
+    if _ending(previous) == _ending(neo4j) and not _is_overtaken(
+        schedule, neo4j, previous, subject
+    ):
         found = _other_ending(previous, subject) | found
     return _reported(schedule, found)
 
@@ -99,6 +104,18 @@ def _corrects(schedule: Schedule, event: Event, neo4j: Trace, previous: Trace) -
 
     client = schedule.steps[event.step].client
     return event.error.endswith(".Outdated") and seen(previous) != seen(neo4j)
+
+
+def _is_overtaken(schedule: Schedule, neo4j: Trace, previous: Trace, subject: Trace) -> bool:
+    let_pass = {
+        schedule.steps[step].client for step in previous.waited - neo4j.waited - subject.waited
+    }
+    return any(
+        event.error.endswith(".Outdated")
+        and schedule.steps[event.step].action == COMMIT
+        and let_pass - {schedule.steps[event.step].client}
+        for event in subject.results
+    )
 
 
 def _other_ending(previous: Trace, subject: Trace) -> dict[str, list[str]]:

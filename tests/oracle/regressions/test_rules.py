@@ -103,10 +103,11 @@ SCHEDULE = Schedule(
 )
 
 
-def trace(graph="right", *, waits=False, locked=(), written=()):
+def trace(graph="right", *, waits=False, locked=(), written=(), ended=()):
     """``locked`` and ``written`` are the fields of the results of steps 1 and 2."""
     begin, lock, write = Event(0), Event(1, **dict(locked)), Event(2, **dict(written))
-    rest = [Event(2, waits=True), Event(3), write] if waits else [write, Event(3)]
+    end = Event(3, **dict(ended))
+    rest = [Event(2, waits=True), end, write] if waits else [write, end]
     return Trace([begin, lock, *rest], [[graph]])
 
 
@@ -131,6 +132,9 @@ FAILS, STALE = {"error": OUTDATED}, {"rows": [["stale"]]}
         (trace(), trace(waits=True), trace(waits=True), []),
         (trace(), trace(waits=True), trace(written=FAILS), ["fails with Outdated"]),
         (trace(), trace(waits=True), trace("wrong"), ["graph"]),
+        (trace(), trace(waits=True), trace("other", ended=FAILS), []),
+        (trace(), trace(waits=True), trace(waits=True, ended=FAILS), ["fails with Outdated"]),
+        (trace(), trace(), trace(ended=FAILS), ["fails with Outdated"]),
         # They differ in a result, which leaves the events before it.
         (trace(), trace(written=STALE), trace("other"), []),
         (trace(), trace(written=STALE), trace(locked=STALE), ["rows"]),
