@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+READ_COMMITTED: Final = 12
+"""A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
+
 CLAIMS: Final = 11
 """Leaders hold claims (``txn/claims/``), and validate only the used parts of a node."""
 

@@ -68,6 +68,11 @@ def _is_within(key: bytes, ranges: Ranges) -> bool:
     return after > 0 and key < ranges[after - 1][1]
 
 
+def _is_lockable(key: bytes) -> bool:
+    is_entry = (key[2:3], len(key)) in _ENTRY_SHAPES
+    return is_entry or (len(key) >= keys.ADJACENCY_PREFIX and key[2] in _ADJACENCY)
+
+
 class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
     """The reads of a statement in one partition, at the snapshot ``since``.
 
@@ -82,6 +87,11 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
     lists: list[bytes] = []
     sieves: list[PredicateRead] = []
     usage: NodeUsage | None = None
+    locks: list[bytes] = []
+    """Keys that its transaction has locked. No read committed transaction may hold one while it
+    prepares, nor get one until it is decided."""
+    needs_claims: bool = False
+    """The transaction must itself have held ``locks`` throughout."""
 
     def __post_init__(self) -> None:
         """Validate a read set from a peer. An error here surfaces as a decoding error."""
@@ -93,6 +103,8 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
         for key in self.lists:
             if len(key) < keys.ADJACENCY_PREFIX or key[2] not in _ADJACENCY:
                 raise ValueError("a list is not an adjacency prefix")
+        if self.locks and not all(map(_is_lockable, self.locks)):
+            raise ValueError("a lock is not an entity key, a unique key or an adjacency prefix")
 
     @property
     def has_unique_key(self) -> bool:

@@ -78,3 +78,16 @@ def test_an_edge_write_conflicts_with_reads_of_its_adjacency_lists(
 def test_a_malformed_read_set_fails_to_decode(fields: list[Any]) -> None:
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(msgspec.msgpack.encode([13, *fields]), type=ReadSet)
+
+
+@pytest.mark.parametrize("key", [b"", bytes(20), keys.out_prefix(1, HUB)[:-1]])
+def test_a_malformed_lock_is_refused(key: bytes) -> None:
+    with pytest.raises(ValueError, match="a lock is not"):
+        ReadSet(1, locks=[key])
+
+
+def test_entities_unique_keys_and_adjacency_lists_can_be_locked() -> None:
+    unique_key = (b"\0\1" + keys.UNIQUE).ljust(keys.UNIQUE_KEY_BYTES, b"u")
+    locks = [b"\0\1" + keys.ENTITY + HUB, unique_key, keys.in_prefix(1, HUB, "T")]
+    read_set = ReadSet(1, locks=locks, needs_claims=True)
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(read_set), type=ReadSet) == read_set

@@ -47,6 +47,8 @@ def test_refusals_last_until_the_level_is_raised() -> None:
         ("0.4 0.5 0.6", ("0.4", "community")),
         ("0.5 0.6", ("0.5", "enterprise")),
         ("0.6", ("0.5", "enterprise")),
+        ("0.4 0.6 0.7", ("0.4", "community")),
+        ("0.7", ("0.5", "enterprise")),
     ],
 )
 def test_a_cluster_keeps_the_behaviour_that_it_had(releases, expected) -> None:
