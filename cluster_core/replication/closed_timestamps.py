@@ -40,7 +40,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
@@ -172,7 +172,7 @@ class ClosedTimestamps:
 
     async def announced(self, groups: Sequence[GroupId], deadline: float) -> None:
         """Wait while :meth:`awaits` holds, but not beyond ``deadline``."""
-        while self.awaits(groups) and (left_s := deadline - within(0)) > 0:
+        while self.awaits(groups) and (left_s := deadline - now()) > 0:
             await asyncio.wait([self.advanced()], timeout=left_s)
 
     # Closing, on the leader.

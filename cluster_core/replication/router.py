@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
@@ -221,7 +221,7 @@ class Router:
             try:
                 return await self.find_leader(group, min(deadline, within(RECONNECT_S)))
             except NoLeader:
-                if within(0) >= deadline:
+                if now() >= deadline:
                     raise
 
     async def leaders(
@@ -285,7 +285,7 @@ class Router:
         """True if this server reaches no majority of the members, and expects no connection."""
         members = self.tables[META_GROUP].nodes
         count = len((self.rpc.peers | {self.node_id}).intersection(members))
-        return 2 * count <= len(members) and within(0) >= self._server._connecting_until
+        return 2 * count <= len(members) and now() >= self._server._connecting_until
 
     def require_quorum(self, group: GroupId | None = None) -> None:
         """Raise CutOff if this server is cut off, so that a request need not wait.

@@ -28,7 +28,7 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduling.deadlines import part_way, within
+from cluster_core.common.scheduling.deadlines import now, part_way, within
 from cluster_core.common.scheduling.pacer import paced_until
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import (
@@ -189,7 +189,7 @@ class Bundles:
         pacer = self._router.host.pacer
         while batch.queue:
             edges = batch.queue.popleft()
-            is_paced = batch.may_postpone and pacer.is_active and within(0) < batch.paced_until
+            is_paced = batch.may_postpone and pacer.is_active and now() < batch.paced_until
             edges_max = min(self._edges_max, PACED_EDGES) if is_paced else self._edges_max
             if len(edges) > edges_max:
                 batch.queue.appendleft(edges[edges_max:])
@@ -247,7 +247,7 @@ class Bundles:
                 return
             slow_at = part_way(batch.deadline, BUNDLE_WAIT_FRACTION / 2)
             await self._transactions.run([transaction], batch.deadline)
-            is_slow = within(0) > slow_at
+            is_slow = now() > slow_at
             _note(transaction, edges, self._partitions, batch.done)
             if transaction.open:
                 if not is_slow:
@@ -277,7 +277,7 @@ class Bundles:
             return
         if is_slow:
             self._edges_max = max(FEW_EDGES, len(edges) // SHRINK_FACTOR)
-        await asyncio.sleep(min(batch.pause_s, batch.retry_until - within(0)))
+        await asyncio.sleep(min(batch.pause_s, batch.retry_until - now()))
         batch.pause_s *= 2
 
     async def _without_leader(self, edges: list[_Edge], deadline: float) -> set[int]:

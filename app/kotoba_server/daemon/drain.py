@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
@@ -50,5 +50,5 @@ async def drain(cluster: KotobaCluster, gateway: Gateway, server: EmbeddedServer
 
 async def _wait_while(condition: Callable[[], bool], seconds: float) -> None:
     deadline = within(seconds)
-    while condition() and within(0) < deadline:  # noqa: ASYNC110 (sockets have no event for it)
+    while condition() and now() < deadline:  # noqa: ASYNC110 (sockets have no event for it)
         await asyncio.sleep(POLL_S)

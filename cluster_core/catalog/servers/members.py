@@ -16,7 +16,7 @@ import msgspec
 from cluster_core.catalog import journal
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.member_directory import MemberDirectory
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -237,7 +237,7 @@ class Members:
         node = self.newest(evaluation).named(name).node_id
         until = within(MISSED_WITHIN_S)
         while not self._is_missed(node):
-            if node in (*self._heard, self._member_directory.own) or within(0) >= until:
+            if node in (*self._heard, self._member_directory.own) or now() >= until:
                 why = f"{name} is healthy: remove it without force, or stop it first"
                 raise InvalidRequest(why, errors=[{"where": field, "why": why}])
             await asyncio.sleep(MISSED_LOOK_S)

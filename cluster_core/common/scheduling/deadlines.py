@@ -14,7 +14,17 @@ from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
 
-__all__ = ["Alarm", "Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "part_way", "within"]
+__all__ = [
+    "Alarm",
+    "Expiry",
+    "Milliseconds",
+    "Ticker",
+    "in_ms",
+    "left_ms",
+    "now",
+    "part_way",
+    "within",
+]
 
 _T = TypeVar("_T")
 
@@ -36,9 +46,9 @@ class Ticker:
     async def next(self) -> float:
         """Wait for the next tick, and return how many seconds late it is."""
         loop = asyncio.get_running_loop()
-        now = loop.time()
-        await asyncio.sleep(wait_s := self._wait_s(now))
-        return max(0.0, loop.time() - now - wait_s)
+        moment = loop.time()
+        await asyncio.sleep(wait_s := self._wait_s(moment))
+        return max(0.0, loop.time() - moment - wait_s)
 
     async def next_or(self, event: asyncio.Event) -> None:
         """Wait for the next tick or for ``event``, and clear it."""
@@ -50,8 +60,8 @@ class Ticker:
             timer.cancel()
         event.clear()
 
-    def _wait_s(self, now: float) -> float:
-        left = 1 - (now - self._began) / self._every_s % 1
+    def _wait_s(self, moment: float) -> float:
+        left = 1 - (moment - self._began) / self._every_s % 1
         # A timer may fire slightly early. Do not count the same tick twice.
         return (left if left > _EARLY else left + 1) * self._every_s
 
@@ -75,11 +85,13 @@ class Alarm:
     def set(self, deadline: float) -> None:
         if self._timer is None or deadline + EXPIRY_S < self._at:
             loop = asyncio.get_running_loop()
-            now = loop.time()
-            delay_s = min(max(deadline - now, 0.0) + EXPIRY_S, _ALARM_S_MAX)
-            if self._timer is None or now + delay_s < self._at:  # a past deadline postpones nothing
+            moment = loop.time()
+            delay_s = min(max(deadline - moment, 0.0) + EXPIRY_S, _ALARM_S_MAX)
+            if (
+                self._timer is None or moment + delay_s < self._at
+            ):  # a past deadline postpones nothing
                 self.cancel()
-                self._at = now + delay_s
+                self._at = moment + delay_s
                 self._timer = loop.call_later(delay_s, self._fire)
 
     def cancel(self) -> None:
@@ -126,12 +138,12 @@ class Expiry:
         return self.watch(own, deadline)
 
     def _look(self) -> None:
-        now = asyncio.get_running_loop().time()
+        moment = asyncio.get_running_loop().time()
         watched, self._watched = self._watched, []
         for deadline, future in watched:
             if future.done():
                 continue
-            if deadline <= now:
+            if deadline <= moment:
                 future.set_exception(self._late())
             else:
                 self.watch(future, deadline)
@@ -149,6 +161,11 @@ def _copy_outcome(target: asyncio.Future[_T], source: asyncio.Future[_T]) -> Non
 
 
 EXPIRY_S: Final = 0.01
+
+
+def now() -> float:
+    """The time of the event loop, to compare with deadlines."""
+    return asyncio.get_running_loop().time()
 
 
 def within(seconds: float) -> float:

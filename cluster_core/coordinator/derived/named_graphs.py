@@ -24,7 +24,7 @@ from cluster_core.common.named_graphs import Edit, GraphEntry, Part
 from cluster_core.common.ports import Random
 from cluster_core.common.resources.memory import SETTING, MemoryBudget
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import NodeId
 from cluster_core.common.versioning.versions import NAMED_GRAPHS, require_version
 from cluster_core.errors import KotobaError, NotFound, TooLarge, Unavailable
@@ -176,7 +176,7 @@ class NamedGraphs:
         copying = [] if entry is None else _ring(peers, entry.id)[:PEER_COPIES]
         size = 0 if entry is None else sum(entry.parts.values())
         patience_s = RESPONSE_S_MAX + size / COPIED_BYTES_PER_S_MIN
-        until = within(min(patience_s, (deadline - within(0)) / 2))
+        until = within(min(patience_s, (deadline - now()) / 2))
         others = [peer for peer in peers if peer not in copying]
         await asyncio.gather(
             rpc.call_each(copying, _NOTICE, _Notice(catalog, entry.id if entry else None), until),

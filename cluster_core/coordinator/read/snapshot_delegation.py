@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_responder import RoundRequest
@@ -115,11 +115,11 @@ class Delegator:
             self._wake()
 
     def on_round(self, peer: NodeId, request: RoundRequest) -> None:
-        now = within(0)
+        moment = now()
         if peer == self._runner and request.is_shared:
-            self._heard_at = now
+            self._heard_at = moment
         if request.is_shared and request.hold_ms and peer < self._router.node_id:
-            self._contended_at = self._shared_at = now
+            self._contended_at = self._shared_at = moment
             self._stretch_s = request.hold_ms / 1000 - HOLD_S
             self._avoided_until.pop(peer, None)
             if self._stretch_s > 0:  # a round trip may then be unknown, or inflated by load
@@ -128,12 +128,12 @@ class Delegator:
     @property
     def is_runner_alive(self) -> bool:
         """True if some lower server has just shared a round."""
-        return within(0) < self._shared_at + CONTENDED_S + self._stretch_s
+        return now() < self._shared_at + CONTENDED_S + self._stretch_s
 
     def choose(self) -> NodeId | None:
         """The server to delegate to, or None if this one should run the next round."""
-        now, reach_s = within(0), max(self._reach_s, self._stretch_s)
-        if now > self._contended_at + max(CONTENDED_S, self._reach_s) + self._stretch_s:
+        moment, reach_s = now(), max(self._reach_s, self._stretch_s)
+        if moment > self._contended_at + max(CONTENDED_S, self._reach_s) + self._stretch_s:
             self._reach_s, self._stretch_s = NEAR_S, 0.0
             return None
         if self._router.cluster_version() < DELEGATED_SNAPSHOTS:
@@ -142,7 +142,7 @@ class Delegator:
         near = [
             peer
             for peer, seconds in self._round_trips.items()
-            if seconds <= reach_s and now >= avoided.get(peer, 0)
+            if seconds <= reach_s and moment >= avoided.get(peer, 0)
         ]
         runner = min(self._router.rpc.peers.intersection(near), default=own)
         return runner if runner < own else None
@@ -178,7 +178,7 @@ class Delegator:
     def announce(self, peer: NodeId, ticket: int) -> int:
         """Note that ``peer`` runs a round while readers wait. Returns the ticket to send, or 0."""
         if peer != self._runner:
-            self._contended_at = within(0)
+            self._contended_at = now()
             return 0
         self._announced[peer] = ticket
         return ticket
@@ -196,7 +196,7 @@ class Delegator:
         if peer == self._runner:
             self._backoff_s = BACKOFF_S
             if grant.is_shared:
-                self._contended_at = within(0)
+                self._contended_at = now()
             self._wake()
 
     def _give_up(self, runner: NodeId) -> None:

@@ -67,7 +67,7 @@ import math
 from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, Delegator, RemoteReaders
@@ -175,7 +175,7 @@ class SnapshotRounds:
 
     def _start(self) -> None:
         if self._reading is None:
-            if within(0) > self._idle_since + CONTENDED_S + self._router.host.slack_s:
+            if now() > self._idle_since + CONTENDED_S + self._router.host.slack_s:
                 self.runner.is_shared = False  # or a lone reader would make the others delegate
             self._reading = spawn(self._read())
 
@@ -186,14 +186,14 @@ class SnapshotRounds:
                 if (runner := self._choose_runner()) is not None:
                     first = self._readers[0].number
                     await self._delegator.wait(runner, first, self._ticket, self._round_s)
-                elif (pause_s := self._paused_until - within(0)) > 0:
+                elif (pause_s := self._paused_until - now()) > 0:
                     self._paused_until = 0.0
                     await asyncio.sleep(pause_s)
                 else:
                     await self._run_round()
                 self._readers = [reader for reader in self._readers if not reader.snapshot.done()]
         finally:
-            self._reading, self._idle_since = None, within(0)
+            self._reading, self._idle_since = None, now()
             if self._readers:
                 self._fail(self._router.closed_error(), math.inf)
 
@@ -208,7 +208,7 @@ class SnapshotRounds:
 
     async def _run_round(self) -> None:
         """Run one round for the readers so far. They keep waiting if it can be retried."""
-        began, ticket, remote = within(0), self._ticket, dict(self._remote.tickets)
+        began, ticket, remote = now(), self._ticket, dict(self._remote.tickets)
         try:
             outcome = await self.runner.now()
         except NoLeader as error:
@@ -222,11 +222,11 @@ class SnapshotRounds:
         else:
             self._was_refused = outcome is None
             if outcome is None:
-                self._delegator.on_refused(max(self._round_s, within(0) - began))
+                self._delegator.on_refused(max(self._round_s, now() - began))
                 self._remote.drop(began)
                 return
             self._has_failed = False
-            self._round_s = within(0) - began
+            self._round_s = now() - began
             self._serve(ticket, remote | outcome.joined, outcome)
 
     def _serve(self, ticket: int, remote: dict[NodeId, int], outcome: Outcome) -> None:

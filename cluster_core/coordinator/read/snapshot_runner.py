@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, first_of_ms
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_responder import (
     YES,
@@ -185,7 +185,7 @@ class SnapshotRunner:
         verified = self._release(round_)
         self._quiet = self._quiet + 1 if self._logs_unchanged(round_) else 0
         self._refusals = 0
-        needed_s = min(HOLD_ROUNDS * (within(0) - round_.began), 2 * self._hold_s, HOLD_S_MAX)
+        needed_s = min(HOLD_ROUNDS * (now() - round_.began), 2 * self._hold_s, HOLD_S_MAX)
         self._hold_s = max(HOLD_S, 0.9 * self._hold_s, needed_s)
         verified.add_done_callback(self._on_verified)
         leaders = self._led_by(verdict)

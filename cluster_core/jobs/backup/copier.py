@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import (
     BackupDamaged,
@@ -66,10 +66,7 @@ class RetryBudget:
         if isinstance(error, RetryError | OutcomeUnknown):
             return
         self._deadline = self._deadline or within(self._seconds)
-        if (
-            isinstance(error, HistoryCollected | HistoryLost | NotFound)
-            or within(0) >= self._deadline
-        ):
+        if isinstance(error, HistoryCollected | HistoryLost | NotFound) or now() >= self._deadline:
             raise error
 
 
@@ -148,10 +145,14 @@ class BackupCopier:
     async def _by_any(self, step: SegmentRequest) -> SegmentResult:
         """Try each pair of replicas. If all fail, raise the error least likely to be transient."""
         group = self._reading.group_of(step)
-        leader, now = self._router.leader(group), within(0)
+        leader, moment = self._router.leader(group), now()
         nodes = sorted(
             self._reading.readers(group),
-            key=lambda node: (self._shunned.get(node, 0) > now, node == leader, self._asked[node]),
+            key=lambda node: (
+                self._shunned.get(node, 0) > moment,
+                node == leader,
+                self._asked[node],
+            ),
         )
         if len(nodes) < min(2, len(self._router.tables[group].nodes)):
             raise Unavailable(f"too few servers with partition {step.partition} are reachable")
@@ -182,7 +183,7 @@ class BackupCopier:
             return await self._reading.ask(node, step, deadline)
         except KotobaError:
             self._shunned[node] = within(SHUNNED_S)
-            if within(0) >= deadline:
+            if now() >= deadline:
                 self._step_s = max(self._step_s, min(2 * step_s, STEP_S_MAX))
                 if step_s == STEP_S_MAX and step.wanted == "write":
                     # Other timeouts are retried without end, which would hide a target that hangs.

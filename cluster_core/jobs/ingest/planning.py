@@ -16,7 +16,7 @@ from cluster_core.catalog.schema.indexes import path_of, require_room_for
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, rfc3339
 from cluster_core.common.reports.status import RestoreNote
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
 from cluster_core.common.versioning.versions import DATABASES, require_version
@@ -201,7 +201,7 @@ class RestorePlanner:
         """A new cluster may be ready before its servers have compared their clocks."""
         deadline = within(_CLOCK_WAIT_S)
         while not self._wall.is_trusted:
-            if within(0) > deadline:
+            if now() > deadline:
                 raise Unavailable("this server has not yet compared its clock with the others'")
             await asyncio.sleep(_CLOCK_POLL_S)
 

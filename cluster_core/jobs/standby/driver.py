@@ -22,7 +22,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.reports.status import FollowState
-from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.deadlines import Ticker, now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.backup.pins import Pins
@@ -114,7 +114,7 @@ class StandbyDriver:
             self._closed.learn(group, Point(standby_state.applied, index))
 
     def _learn_others(self) -> None:
-        if within(0) < self._learn_at:
+        if now() < self._learn_at:
             return
         before, self._learned = self._learned, {}
         for info, standby_state in self._others.states():

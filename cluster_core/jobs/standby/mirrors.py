@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import Conflict
 from cluster_core.jobs.ingest.job import JOB, decode_job
@@ -160,7 +160,7 @@ class Mirrors:
             await self._cluster.change(lambda state, *_: replace(state, databases_problem=problem))
 
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
-        began, cluster = within(0), self._cluster.applied()
+        began, cluster = now(), self._cluster.applied()
         if cluster.has_databases or cluster.awaits_databases or self._others.list():
             answer = await self._link.ask(cluster, "databases")
             listing = {listed.id: listed for listed in answer.databases}
@@ -171,7 +171,7 @@ class Mirrors:
             await all_of(self._others.drop(info, cluster) for info in obsolete)
             await self._create_missing(listing, cluster)
         pause_s = max(EVERY_S, LISTING_S_PER_DATABASE * len(self._mirrors))
-        await asyncio.sleep(began + pause_s - within(0))
+        await asyncio.sleep(began + pause_s - now())
 
     def _match(self, listing: dict[DatabaseId, ListedDatabase]) -> list[DatabaseInfo]:
         """Give each mirror its listed source, and return those that must be dropped."""

@@ -30,7 +30,7 @@ from cluster_core.catalog.databases import DATABASES_MAX, PARTITIONS_MAX
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
 from cluster_core.common.wire import UNREADABLE
@@ -253,7 +253,7 @@ class PrimaryLink:
 
     def is_renewal_due(self) -> bool:
         """Return True only periodically: moving a pin costs the primary an entry in every log."""
-        is_due = within(0) >= self._renew_at
+        is_due = now() >= self._renew_at
         if is_due:
             self._renew_at = within(RENEW_EVERY_S)
         return is_due

@@ -24,7 +24,7 @@ import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
-from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.deadlines import Ticker, now, within
 from cluster_core.common.types import NodeId
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
 from cluster_core.jobs.standby.state import StandbyStateTable
@@ -81,16 +81,16 @@ class RestartFence:
     def hear(self, pin: str) -> None:
         """Record that the standby with this pin has not been promoted."""
         self._asked_at.pop(pin, None)
-        self._asked_at[pin] = within(0)
+        self._asked_at[pin] = now()
         if len(self._asked_at) > PINS_MAX:
             del self._asked_at[next(iter(self._asked_at))]
 
     def look(self) -> None:
         """Check whether the meta group has a leader. Call this several times a second."""
-        replica, now = self._meta.replica, within(0)
+        replica, moment = self._meta.replica, now()
         if replica is not None and replica.leader:
-            self._led_at, self._led_since = now, self._led_since or now
-        elif now - self._led_at >= LEADERLESS_S:
+            self._led_at, self._led_since = moment, self._led_since or moment
+        elif moment - self._led_at >= LEADERLESS_S:
             self._led_since = None
             self._is_leaderless.set()
 
@@ -123,7 +123,7 @@ class RestartFence:
                 return
 
     def _has_waited(self, followers: set[str], peers: list[_Heard]) -> bool:
-        waited_s = within(0) - (self._led_since or within(0))
+        waited_s = now() - (self._led_since or now())
         ages = (item for one in (self._heard(), *peers) for item in one.ages_s.items())
         unheard = followers - {pin for pin, age_s in ages if age_s <= waited_s}
         if unheard and waited_s >= PATIENCE_S:
@@ -131,8 +131,8 @@ class RestartFence:
         return not unheard or waited_s >= PATIENCE_S
 
     def _heard(self) -> _Heard:
-        now = within(0)
-        ages_s = {pin: now - at for pin, at in self._asked_at.items()}
+        moment = now()
+        ages_s = {pin: moment - at for pin, at in self._asked_at.items()}
         return _Heard(self._host.holds_writes, ages_s)
 
     async def _serve_heard(self, peer: NodeId, request: None) -> _Heard:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.errors import KotobaError
 
@@ -36,7 +36,7 @@ async def repeat(
             lasts_at = None
         except KotobaError as error:
             lasts_at = lasts_at or within(PASSING_S)
-            if has_lasted := within(0) >= lasts_at:
+            if has_lasted := now() >= lasts_at:
                 with suppress(KotobaError):
                     await report(error.detail)
             await asyncio.sleep(REPORTED_RETRY_S if has_lasted else RETRY_S)

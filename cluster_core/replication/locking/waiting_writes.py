@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 
 __all__ = ["WaitingWrites"]
@@ -58,12 +58,12 @@ class WaitingWrites:
 
     def ahead_of(self, begin: Timestamp, writes: Writes) -> Iterator[Writes]:
         """Yield the overdue writes that are older than ``begin``, unless ``writes`` repeat them."""
-        now, own = within(0), {key for key, _ in writes}
+        moment, own = now(), {key for key, _ in writes}
         for key, waiting in list(self._waiting.items()):
             if not self._waits(key, waiting):
                 del self._waiting[key]
-            elif waiting.due <= now and waiting.begin < begin and key not in own:
+            elif waiting.due <= moment and waiting.begin < begin and key not in own:
                 yield waiting.writes
 
     def _waits(self, key: bytes, waiting: _Waiting) -> bool:
-        return within(0) < waiting.expires and self._record(key) == waiting.replaces
+        return now() < waiting.expires and self._record(key) == waiting.replaces

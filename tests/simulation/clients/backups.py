@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.reports.status import BackupJobStatus
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.errors import AlreadyExists
 from cluster_core.jobs.backup.copier import STEP_S_MAX
 from tests.simulation.checks.backups import Versions, compare_backups
@@ -48,7 +48,7 @@ class BackupClient(Client):
     async def _last_one(self) -> BackupJobStatus:
         """Take a full backup and wait for it. A step whose frame was lost may first time out."""
         number, deadline = None, within(STEP_S_MAX + 30)
-        while within(0) < deadline:
+        while now() < deadline:
             with suppress(Unsure, NotExecuted, AlreadyExists):
                 if number is None:
                     number = (await self._ask_for_one(full=True, every_s=3_600)).backups[0].number

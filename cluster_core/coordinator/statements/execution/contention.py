@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 
 __all__ = ["Contention"]
 
@@ -25,7 +25,7 @@ class Contention:
         """By a hash, since a fingerprint may be long. The oldest comes first."""
 
     def has(self, user: str, fingerprint: str) -> bool:
-        return bool(self._until) and self._until.get(hash((user, fingerprint)), 0.0) > within(0)
+        return bool(self._until) and self._until.get(hash((user, fingerprint)), 0.0) > now()
 
     def note_conflict(self, user: str, fingerprints: Iterable[str]) -> None:
         for key in (hash((user, fingerprint)) for fingerprint in fingerprints):

@@ -18,7 +18,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.cypher.engine import review_of
@@ -102,8 +102,8 @@ class Notifier:
         return [name for name in names if name not in self._known]
 
     def _affordable(self, names: list[Name]) -> list[Name]:
-        if (now := within(0)) >= self._window_ends:
-            self._window_ends, self._cost = now + WINDOW_S, 0
+        if (moment := now()) >= self._window_ends:
+            self._window_ends, self._cost = moment + WINDOW_S, 0
             self._costs.clear()
         if self._is_searching or self._cost >= WINDOW_COST_MAX:
             return []
