@@ -15,7 +15,7 @@ from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.schema.index_backfill import IndexBackfill
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.catalog.schema.key_claims import KeyClaims
+from cluster_core.catalog.schema.key_assignment import KeyAssigner
 from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.columns.files.folder import Folder
@@ -228,7 +228,7 @@ class Database:
             clock,
             config,
             UniqueBackfill(
-                KeyClaims(self.router, clock, timeout_s),
+                KeyAssigner(self.router, clock, timeout_s),
                 owners,
                 transactions,
                 engine=self.engine,

@@ -44,7 +44,6 @@ from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.claims.claimant import Claimant, Claimants
 from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
-from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.key_owners import KeyOwners
@@ -63,6 +62,7 @@ from cluster_core.txn.read_validation import (
 )
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from cluster_core.txn.unlocked_reads import UnlockedReads
+from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
 __all__ = ["UNLOCKED_ATTEMPTS", "AtomicExecutor"]
 
@@ -140,7 +140,7 @@ class AtomicExecutor:
         backoff = Backoff(self._random, deadline)
         partitions, known = self._partitions, self._router.leading(group_of(item.partition))[1]
         looks = wanted(item.operations, partitions, known.unique_indexes, known.edge_indexes)
-        claims = EdgeClaims(self._owners, partitions)
+        edge_keys = WantedEdgeKeys(self._owners, partitions)
         begin: Timestamp = 0
         failures = 0
         while True:
@@ -150,7 +150,7 @@ class AtomicExecutor:
             try:
                 begun = self._begin(
                     item,
-                    partial(_completed, claims, decomposed),
+                    partial(_completed, edge_keys, decomposed),
                     replica,
                     evaluation,
                     begin,
@@ -177,7 +177,7 @@ class AtomicExecutor:
                 raise Conflict("another transaction holds a conflicting lock; try again")
             if (failures := failures + 1) == UNLOCKED_ATTEMPTS:
                 item = item.with_locked_reads(partitions)
-            await claims.look_up_owners(deadline)
+            await edge_keys.look_up_owners(deadline)
             looks = wanted(
                 item.operations, partitions, edge_indexes=evaluation.edge_indexes, again=True
             )
@@ -361,8 +361,8 @@ class AtomicExecutor:
         return _when_applied(replica.propose(draft, deadline), result)
 
 
-def _completed(claims: EdgeClaims, decomposed: Callable[[], Parts]) -> Parts:
-    return claims.complete(decomposed())
+def _completed(edge_keys: WantedEdgeKeys, decomposed: Callable[[], Parts]) -> Parts:
+    return edge_keys.complete(decomposed())
 
 
 def _raise(error: RequestError) -> Parts:

@@ -20,7 +20,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.scheduling.pacer import paced_until
 from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
@@ -68,7 +68,6 @@ from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.claims.claimant import Claimant, Claimants
 from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
-from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     recall,
@@ -81,6 +80,7 @@ from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.participant import LocksHeld, wait_or_die_for
 from cluster_core.txn.read_validation import blocking_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
 __all__ = ["Executor", "behind_undecided"]
 
@@ -126,7 +126,7 @@ class _Job:
         "again",
         "begin",
         "blocked_by",
-        "claims",
+        "edge_keys",
         "error",
         "follows",
         "item",
@@ -146,7 +146,7 @@ class _Job:
         """Its transaction lost a conflict and must be retried."""
         self.blocked_by: asyncio.Future[None] | None = None
         """Completes when the blocking lock is released."""
-        self.claims: EdgeClaims | None = None
+        self.edge_keys: WantedEdgeKeys | None = None
         self.owner = 0
         """The number of the claimant that has acquired what another transaction had locked."""
         self.follows: _Job | None = None
@@ -265,8 +265,8 @@ class Executor:
             if not await backoff.pause(released):
                 job.error = Conflict(_LATE)
                 return
-            if job.claims is not None:
-                await job.claims.look_up_owners(deadline)
+            if job.edge_keys is not None:
+                await job.edge_keys.look_up_owners(deadline)
             late = await self._pass(late, deadline, durable_here)
 
     async def execute_one(
@@ -333,7 +333,7 @@ class Executor:
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
-            is_paced = bool(until) and within(0) < until and pacer.is_active
+            is_paced = bool(until) and now() < until and pacer.is_active
             for portion, work in self._portions(
                 group, members, PACED_JOBS if is_paced else JOBS_PER_TURN
             ):
@@ -484,8 +484,8 @@ class Executor:
         home = item.partition
         own = [part for partition, part in placed if partition == home]
         # A claim may conflict with a stale entry, and only a transaction is retried after that.
-        has_claims = bool(evaluation.edge_indexes) and _moves_edge_keys(placed[len(kept)][1])
-        if len(own) < len(placed) or detach or has_claims:
+        has_edge_keys = bool(evaluation.edge_indexes) and _moves_edge_keys(placed[len(kept)][1])
+        if len(own) < len(placed) or detach or has_edge_keys:
             if detach:
                 _require_unlocked(evaluation, own)
             job.begin = job.begin or self._clock.now()
@@ -500,9 +500,9 @@ class Executor:
                 shares_claims=True,
             )
             parts = [(0, partition, part) for partition, part in placed]
-            if has_claims:
-                job.claims = job.claims or EdgeClaims(self._owners, self._partitions)
-                parts = job.claims.complete(parts)
+            if has_edge_keys:
+                job.edge_keys = job.edge_keys or WantedEdgeKeys(self._owners, self._partitions)
+                parts = job.edge_keys.complete(parts)
             job.transaction = self._transactions.begin(request, parts, job.begin)
             return _Begun.TRANSACTION
         _require_unlocked(evaluation, own)

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from cluster_core.catalog.schema import key_claims, partition_indexes
+from cluster_core.catalog.schema import key_assignment, partition_indexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.reads import decoding, view
 from cluster_core.common.config import ClusterConfig
@@ -47,7 +47,7 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     monkeypatch.setattr(Date, "__str__", counted(Date.__str__))
     monkeypatch.setattr(view, "RUN_WORK", SLICE_WORK)
     monkeypatch.setattr(decoding, "RUN_WORK", SLICE_WORK)
-    monkeypatch.setattr(key_claims, "BACKFILL_WORK", SLICE_WORK)
+    monkeypatch.setattr(key_assignment, "BACKFILL_WORK", SLICE_WORK)
     monkeypatch.setattr(partition_indexes, "BACKFILL_WORK", SLICE_WORK)
     return counts
 

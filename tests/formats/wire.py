@@ -42,7 +42,7 @@ from cluster_core.topology.membership.bootstrap import (
     Report,
     encode_report,
 )
-from cluster_core.topology.membership.gossip import Claim, Message
+from cluster_core.topology.membership.gossip import Message, Rumor
 from cluster_core.topology.membership.handshake import Welcome
 from cluster_core.txn.records import (
     PrepareItem,
@@ -141,8 +141,8 @@ def _travel() -> Iterator[tuple[str, bytes]]:
     request = encode(rpc.Request("txn.prepare", prepare))
     yield "frame of a request", encode(rpc.Frame(rpc.REQUEST, 9, T, msgspec.Raw(request)))
     yield "points", encode_message(POINTS)
-    claim = Claim("node3", 2, "suspected", ("node1", "node2"))
-    yield "gossip", encode(Message((claim,), ("node3",), {"node4": 1_500}))
+    rumor = Rumor("node3", 2, "suspected", ("node1", "node2"))
+    yield "gossip", encode(Message((rumor,), ("node3",), {"node4": 1_500}))
     yield "snapshot", encode(Begin(Header("cluster", "node1", T, b"transfer", OFFER), b"of whom"))
 
 

@@ -27,7 +27,7 @@ from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import MeteredTransport
 
@@ -70,7 +70,7 @@ class BoltConnection(asyncio.Protocol):
         self._is_reading = True
         self._is_backlogged = False
         """True if input is unparsed or held back, so that each message taken may admit more."""
-        self._claim = Claim(gateway.parameter_memory)
+        self._allocation = Allocation(gateway.parameter_memory)
         """The memory of the input that the handler has not taken yet."""
         self._refused: KotobaError | None = None
         """An error in the input, reported after the messages queued before it."""
@@ -147,7 +147,7 @@ class BoltConnection(asyncio.Protocol):
         self._server.connections.discard(self)
         self._connections.remove(self)
         self._chunks = Chunks()
-        self._claim.close()
+        self._allocation.close()
         if self._keep_alive is not None:
             self._keep_alive.cancel()
         if self._handler is not None:
@@ -237,13 +237,13 @@ class BoltConnection(asyncio.Protocol):
                     handler.interrupt()
             unparsed = self._unparsed()
             if not self.transport.is_closing():
-                self._claim.owner = handler.owner
-                self._claim.resize(unparsed + self._waiting_bytes)
+                self._allocation.owner = handler.owner
+                self._allocation.resize(unparsed + self._waiting_bytes)
         except KotobaError as error:
             self._refused = error.with_traceback(None)  # its frames hold the input
             self._may_linger = is_authenticated
             self._chunks, unparsed = Chunks(), 0
-            self._claim.close()
+            self._allocation.close()
         wants_input = self._wants_input()
         self._is_backlogged = unparsed > 0 or not wants_input
         if wants_input != self._is_reading:

@@ -54,7 +54,7 @@ from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Draining, Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
@@ -104,7 +104,7 @@ class BoltHandler:
         self._metrics = gateway.metrics
         self._pace = gateway.time_slice()
         self._budget = gateway.parameter_memory.budget
-        self._claim = Claim(gateway.parameter_memory)
+        self._allocation = Allocation(gateway.parameter_memory)
         """The memory of the current message. An open result takes over that of its RUN."""
         self._scope: dict[str, Any] = {
             "type": "bolt",
@@ -142,7 +142,7 @@ class BoltHandler:
     @property
     def owner(self) -> Owner | None:
         """The tenant for which the connection's input counts."""
-        return self._claim.owner
+        return self._allocation.owner
 
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
@@ -175,7 +175,7 @@ class BoltHandler:
             del error  # a cycle with this frame would keep all of the statement's memory
         if self._byte_limit is not None and self.session.is_authenticated:
             self._byte_limit.spend(len(self.out) - self._response_start)
-        self._claim.close()
+        self._allocation.close()
         if not self.session.holds:
             self._release()
 
@@ -209,13 +209,13 @@ class BoltHandler:
 
     def end(self) -> None:
         self.session.fail(fatal=True)
-        self._claim.close()
+        self._allocation.close()
         self._release()
 
     async def _read(self, data: bytes) -> Request:
-        self._claim.add(len(data))
+        self._allocation.add(len(data))
         values_max = inf if self.session.is_authenticated else GREETING_VALUES_MAX
-        reading = unpack(data, self._revive, self._claim.add, values_max)
+        reading = unpack(data, self._revive, self._allocation.add, values_max)
         try:
             while True:
                 next(reading)
@@ -276,7 +276,7 @@ class BoltHandler:
             self._admit()
         principal = identity_of(self._scope)
         # A message is decoded before it names its database, and so counts for the previous one.
-        self._claim.owner = Owner(Tenant(database_name(None, principal), principal.name))
+        self._allocation.owner = Owner(Tenant(database_name(None, principal), principal.name))
         return {"credentials_expired": True} if principal.must_change_password else {}
 
     def _is_key(self, secret: str) -> bool:
@@ -358,7 +358,7 @@ class BoltHandler:
         self._admit()
         if self._transaction is None:
             await self._apply_options(run.options)
-        elif (owner := self._claim.owner) is not None:
+        elif (owner := self._allocation.owner) is not None:
             self.session.reserve(self._budget, owner.tenant)
         statement = await self._served(self._session_database).prepare_cypher(
             run.statement, run.parameters, integer_ids=True
@@ -376,7 +376,7 @@ class BoltHandler:
         bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
         database = SYSTEM_DATABASE if needs.command else database
-        opened = OpenResult(result, bookmark, self._claim.hand_over(), database)
+        opened = OpenResult(result, bookmark, self._allocation.hand_over(), database)
         self._has_lasting_effects |= self._commits or statement.program.may_batch
         return self._open(opened, result.columns, result.elapsed_ms)
 
@@ -536,8 +536,8 @@ class BoltHandler:
         name = self._session_database = database_name(options.db, principal)
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
-        self._claim.owner = Owner(Tenant(name, principal.name))
-        OWNER.set(self._claim.owner)
+        self._allocation.owner = Owner(Tenant(name, principal.name))
+        OWNER.set(self._allocation.owner)
         _refuse_impersonation(options)
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)

@@ -20,7 +20,7 @@ from kotoba_server.gateway.rendering.row_chunks import Column
 if TYPE_CHECKING:
     from cluster_core.cypher.errors import CypherError
     from cluster_core.cypher.statements import CypherResult
-    from kotoba_server.gateway.parsing.parameter_memory import Claim
+    from kotoba_server.gateway.parsing.parameter_memory import Allocation
 
 __all__ = ["FailedResult", "OpenResult", "scalar_records"]
 
@@ -33,18 +33,18 @@ class OpenResult:
     """A cursor over a result, or over the current ``part`` of a streamed result.
 
     ``bookmark`` and ``database`` go into the summary. A statement in a transaction has no bookmark.
-    ``claim`` is the memory of its parameters.
+    ``allocation`` is the memory of its parameters.
     """
 
     def __init__(
         self,
         part: CypherResult,
         bookmark: str | None = None,
-        claim: Claim | None = None,
+        allocation: Allocation | None = None,
         database: str = DATABASE,
     ) -> None:
         self.database: Final = database
-        self._claim = claim
+        self._allocation = allocation
         self.part = part
         self.notifications = part.notifications
         self.bookmark: Final = bookmark
@@ -61,7 +61,7 @@ class OpenResult:
         )
         """The memory that is too small for a reservation of its own."""
         self._own(part.memory)
-        self._own(claim.reservation if claim else None)
+        self._own(allocation.reservation if allocation else None)
 
     def _own(self, memory: Reservation | None) -> None:
         if memory is not None:
@@ -109,9 +109,9 @@ class OpenResult:
 
     def close(self) -> None:
         self._release_rows()
-        if self._claim is not None:
-            self._claim.close()
-            self._claim = None
+        if self._allocation is not None:
+            self._allocation.close()
+            self._allocation = None
         if self.part.rest is not None:
             self.part.rest.close()
 

@@ -44,7 +44,7 @@ from kotoba_server.gateway.parsing.bodies import JSON_ONLY, Bodies, model_of, pa
 from kotoba_server.gateway.parsing.cypher_requests import read_cypher_request
 from kotoba_server.gateway.parsing.edge_batch import read_edge_batch
 from kotoba_server.gateway.parsing.json_checks import keys_of, refuse_repeated_keys
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import (
     ARROW,
     JSON,
@@ -238,18 +238,18 @@ class DataHandlers:
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
         with ExitStack() as held:
-            claim = held.enter_context(closing(Claim(self._bodies.parameter_memory)))
-            response = await self._cypher(scope, receive, claim)
+            allocation = held.enter_context(closing(Allocation(self._bodies.parameter_memory)))
+            response = await self._cypher(scope, receive, allocation)
             if isinstance(response, StreamedResponse):
                 response.held = held.pop_all()
             return response
 
     async def _cypher(
-        self, scope: Scope, receive: Receive, claim: Claim
+        self, scope: Scope, receive: Receive, allocation: Allocation
     ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
         is_new_work_refused = self.is_draining  # an upload that began earlier may finish
-        request, parameters = await read_cypher_request(self._bodies, scope, receive, claim)
+        request, parameters = await read_cypher_request(self._bodies, scope, receive, allocation)
         accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
         as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
         if request.transaction is None:

@@ -1,7 +1,7 @@
 """Unique index backfill: assigns unique keys to the vertices that predate the index.
 
 A server reads the vertices of all partitions that it leads, and claims their keys in bulk
-(``key_claims.py``), so that one log entry assigns hundreds of keys.
+(``key_assignment.py``), so that one log entry assigns hundreds of keys.
 
 A contested claim gets its own transaction, which requires the vertex to be unchanged since it was
 read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two are
@@ -15,7 +15,7 @@ import asyncio
 from typing import Final, NamedTuple
 
 from cluster_core.catalog.schema.duplicates import DUPLICATES_MAX, Duplicate
-from cluster_core.catalog.schema.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.schema.key_assignment import AssignmentBatch, KeyAssigner
 from cluster_core.catalog.schema.partition_indexes import Cursor, PartitionIndexes
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
@@ -67,7 +67,7 @@ PAUSE_S: Final = 0.02
 """Pause before retrying a claim that a lock or an election blocked."""
 
 
-class _Claim(NamedTuple):
+class _Assignment(NamedTuple):
     """A vertex or an edge, and the key that it should own."""
 
     key: UniqueKey
@@ -90,7 +90,7 @@ class UniqueBackfill:
 
     def __init__(
         self,
-        claims: KeyClaims,
+        claims: KeyAssigner,
         owners: KeyOwners,
         transactions: TwoPhaseCommit,
         *,
@@ -112,7 +112,7 @@ class UniqueBackfill:
         now = asyncio.get_running_loop().time()
         left = [one for one in partitions if one.cursors[index.id].paused_until <= now]
         while left:
-            batch = ClaimBatch(index, self._engine, self._partitions)
+            batch = AssignmentBatch(index, self._engine, self._partitions)
             spans = await self._read(index, left, batch)
             contested: dict[GroupId, list[EntityId]] = {}
             for vertex in await self._claims.send(batch):
@@ -128,7 +128,7 @@ class UniqueBackfill:
             del left[: len(ending)]
 
     async def _read(
-        self, index: IndexDefinition, partitions: list[PartitionIndexes], batch: ClaimBatch
+        self, index: IndexDefinition, partitions: list[PartitionIndexes], batch: AssignmentBatch
     ) -> list[_Span]:
         """Read the next vertices of the first ``partitions``, until ``batch`` is full."""
         spans, room = [], BATCH_MAX if index.bulk_claims else TRANSACTIONS_MAX
@@ -215,7 +215,7 @@ class UniqueBackfill:
                 await asyncio.sleep(PAUSE_S)
         return duplicates
 
-    def _begin(self, group: GroupId, claim: _Claim, owner: bytes) -> Transaction:
+    def _begin(self, group: GroupId, claim: _Assignment, owner: bytes) -> Transaction:
         home = partition_of_group(group)
         there = partition_of_key(claim.key, self._partitions)
         parts: list[tuple[int, int, Part]] = [
@@ -229,7 +229,7 @@ class UniqueBackfill:
 
 def _claim_of(
     evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId
-) -> _Claim | None:
+) -> _Assignment | None:
     """Return the claim of ``vertex``, or None if it is deleted or has no key."""
     found = evaluation.newest(keys.entity(evaluation.group, vertex))
     if found is None or not found[1] or record_kind(found[1]) not in kinds_of(definition):
@@ -243,10 +243,10 @@ def _claim_of(
         return None
     digest = record_entity(vertex, record)
     owner = owner_of_edge(vertex, record) if record_kind(record) == EDGE else digest
-    return _Claim(key, digest, record_version(vertex, record), owner)
+    return _Assignment(key, digest, record_version(vertex, record), owner)
 
 
-def _require_time(deadline: float, tried: list[tuple[_Claim, Transaction]]) -> None:
+def _require_time(deadline: float, tried: list[tuple[_Assignment, Transaction]]) -> None:
     """Raise the blocking error if there is no time left for a retry."""
     if asyncio.get_running_loop().time() < deadline:
         return

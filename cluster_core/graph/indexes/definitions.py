@@ -124,7 +124,7 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """Declared in Cypher for a relationship type. A non-unique index also has vertices."""
     bulk_claims: bool = False
     """A unique index that was declared when all servers kept the rules of bulk key claims
-    (``catalog/schema/key_claims.py``).
+    (``catalog/schema/key_assignment.py``).
     """
     kind: str = "range"
     """A name from ``kinds.py``, but ``range`` for a uniqueness constraint."""

@@ -13,14 +13,14 @@ are no pings. For a *missing* member, a few witnesses are probed each round. A w
 vouches for it and is probed again in the next round, so one broken link does not fail a server.
 Nothing is sent while all members are heard.
 
-**Suspicion** (SWIM §4.2). A :class:`Claim` about a member carries its *incarnation*. The later
+**Suspicion** (SWIM §4.2). A :class:`Rumor` about a member carries its *incarnation*. The later
 incarnation wins, then the worse state. Only the accused raises its incarnation, to above that of
 the accusation, since a restarted server has forgotten its own. There are two differences from SWIM:
 failure is never final, because only operators remove members, and a server ignores accusations
 against a member that it hears.
 
 **Dissemination** (SWIM §4.1). Each update is sent to a few members per tick, O(log n) times in all,
-least-sent first. The sender of an outdated claim gets the newer one in reply.
+least-sent first. The sender of an outdated rumor gets the newer one in reply.
 
 **Lifeguard.** *Local health*: time counts only while this server is awake (``AwakeTime``), and a
 round without responses proves nothing for a while. *Suspicion*: an unconfirmed suspicion lasts six
@@ -47,7 +47,7 @@ from cluster_core.topology.membership.failure_detector import (
     Transition,
 )
 
-__all__ = ["Claim", "Gossip", "Message", "Output"]
+__all__ = ["Gossip", "Message", "Output", "Rumor"]
 
 ROUND_S: Final = 0.5
 """The probe interval. A stream that reconnects within it, as after a quick restart, raises no
@@ -75,8 +75,8 @@ ALONE: Final = 6
 _GRAVITY: Final[dict[MemberState, int]] = {"active": 0, "suspected": 1, "failed": 2}
 
 
-class Claim(msgspec.Struct, array_like=True, frozen=True):
-    """A claim about a member's state. ``accusers`` are the first to suspect it independently."""
+class Rumor(msgspec.Struct, array_like=True, frozen=True):
+    """A rumor about a member's state. ``accusers`` are the first to suspect it independently."""
 
     node: NodeId
     incarnation: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0
@@ -85,7 +85,7 @@ class Claim(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The precedence of the claim: the higher rank wins."""
+        """The precedence of the rumor: the higher rank wins."""
         return self.incarnation, _GRAVITY[self.state]
 
 
@@ -96,7 +96,7 @@ class Message(msgspec.Struct, array_like=True, frozen=True):
     time since its sender last heard each of them, or 0 if it hears them now.
     """
 
-    claims: tuple[Claim, ...] = ()
+    rumors: tuple[Rumor, ...] = ()
     missing: tuple[NodeId, ...] = ()
     silent_ms: dict[NodeId, Annotated[int, Meta(ge=0)]] = {}
 
@@ -109,19 +109,19 @@ class Output(NamedTuple):
 
 
 class _Member:
-    """The view of one member: ``state`` as of the last tick, and the current ``claim``."""
+    """The view of one member: ``state`` as of the last tick, and the current ``rumor``."""
 
-    __slots__ = ("alive_at", "claim", "since", "state", "tellings", "testimonies", "voucher")
+    __slots__ = ("alive_at", "rumor", "since", "state", "tellings", "testimonies", "voucher")
 
     def __init__(self, node: NodeId) -> None:
-        self.claim = Claim(node)
+        self.rumor = Rumor(node)
         self.since = 0.0
-        """The time when the claim was made or received."""
+        """The time when the rumor was made or received."""
         self.tellings = 0
-        """The remaining retransmissions of the claim."""
+        """The remaining retransmissions of the rumor."""
         self.state: MemberState = "active"
         self.alive_at = -math.inf
-        """The last time that a witness vouched for it or that it refuted a claim."""
+        """The last time that a witness vouched for it or that it refuted a rumor."""
         self.voucher: NodeId | None = None
         self.testimonies: dict[NodeId, float] = {}
         """The seconds of silence that each witness last reported."""
@@ -187,8 +187,8 @@ class Gossip:
             self._testify(sender, message.missing, now)
         for node, silent_ms in message.silent_ms.items():
             self._hear_witness(sender, node, silent_ms / 1000, now)
-        for claim in message.claims:
-            self._consider(sender, claim, now)
+        for rumor in message.rumors:
+            self._consider(sender, rumor, now)
         return Output(self._take_outbox(), [])
 
     def tick(self, now: float) -> Output:
@@ -218,18 +218,18 @@ class Gossip:
                 self._send(witness, Message(missing=tuple(self._asked)))
 
     def _testify(self, sender: NodeId, missing: Iterable[NodeId], now: float) -> None:
-        """Respond to a probe with silence times and known claims, omitting members not yet
+        """Respond to a probe with silence times and known rumors, omitting members not yet
         heard.
         """
         known = [self._members[node] for node in missing if node in self._members]
         silent_ms = {}
-        for node in (one.claim.node for one in known):
+        for node in (one.rumor.node for one in known):
             if not self._ears.hears(node, now):
                 silent_ms[node] = 1 + int(self._ears.silent_s(node, now) * 1000)
             elif self._ears.knows(node):
                 silent_ms[node] = 0
-        claims = tuple(one.claim for one in known if one.claim.rank > (0, 0))
-        self._send(sender, Message(claims, silent_ms=silent_ms))
+        rumors = tuple(one.rumor for one in known if one.rumor.rank > (0, 0))
+        self._send(sender, Message(rumors, silent_ms=silent_ms))
 
     def _hear_witness(self, witness: NodeId, node: NodeId, silent_s: float, now: float) -> None:
         self._answered = True
@@ -251,83 +251,83 @@ class Gossip:
             if member is None or self._is_alive(member, now):
                 continue
             if self._answered or self._ears.silent_s(node, now) > self._suspect_s:
-                accusers = (self._own.claim.node,)
-                claim = Claim(node, member.claim.incarnation, "suspected", accusers)
-                self._believe(member, claim, now)
+                accusers = (self._own.rumor.node,)
+                rumor = Rumor(node, member.rumor.incarnation, "suspected", accusers)
+                self._believe(member, rumor, now)
 
     def _is_alive(self, member: _Member, now: float) -> bool:
         """Return True if the member is heard here, or was vouched for in the last two rounds."""
-        heard = self._ears.hears(member.claim.node, now)
+        heard = self._ears.hears(member.rumor.node, now)
         return heard or now - member.alive_at <= 2 * ROUND_S
 
     def _condemn(self, member: _Member, others: int, now: float) -> None:
         """Mark the member as failed if its suspicion was not refuted in time."""
-        claim = member.claim
-        if claim.state == "suspected" and now - member.since >= self._patience_s(claim, others):
-            self._believe(member, Claim(claim.node, claim.incarnation, "failed"), now)
+        rumor = member.rumor
+        if rumor.state == "suspected" and now - member.since >= self._patience_s(rumor, others):
+            self._believe(member, Rumor(rumor.node, rumor.incarnation, "failed"), now)
 
-    def _patience_s(self, claim: Claim, others: int) -> float:
+    def _patience_s(self, rumor: Rumor, others: int) -> float:
         """Return the suspicion timeout, which falls logarithmically with confirmations.
 
         ``others`` is the number of members that could confirm.
         """
         enough = min(CONFIRMATIONS, others)
-        confirmed = min(len(claim.accusers) - 1, enough)
+        confirmed = min(len(rumor.accusers) - 1, enough)
         alone = 1 - math.log(confirmed + 1) / math.log(enough + 1) if enough else 0.0
         return self._fail_s * (1 + (ALONE - 1) * alone)
 
     # Claims.
 
-    def _consider(self, sender: NodeId, claim: Claim, now: float) -> None:
-        if claim.node == self._own.claim.node:
-            self._refute(sender, claim)
+    def _consider(self, sender: NodeId, rumor: Rumor, now: float) -> None:
+        if rumor.node == self._own.rumor.node:
+            self._refute(sender, rumor)
             return
-        member = self._members.get(claim.node)
+        member = self._members.get(rumor.node)
         if member is None:
             return
-        if claim.incarnation < member.claim.incarnation:
-            self._send(sender, Message((member.claim,)))
-        elif claim.state == "active":
-            if claim.rank > member.claim.rank:
+        if rumor.incarnation < member.rumor.incarnation:
+            self._send(sender, Message((member.rumor,)))
+        elif rumor.state == "active":
+            if rumor.rank > member.rumor.rank:
                 member.alive_at = now
-                self._believe(member, claim, now)
-        elif self._ears.hears(claim.node, now):
-            self._send(claim.node, Message((claim,)))
+                self._believe(member, rumor, now)
+        elif self._ears.hears(rumor.node, now):
+            self._send(rumor.node, Message((rumor,)))
         elif not self._is_alive(member, now):
-            self._believe(member, claim, now)
+            self._believe(member, rumor, now)
 
-    def _refute(self, sender: NodeId, claim: Claim) -> None:
+    def _refute(self, sender: NodeId, rumor: Rumor) -> None:
         """Refute an accusation of this server, which may date from before a restart."""
-        if claim.state == "active":
+        if rumor.state == "active":
             return
         own = self._own
-        if claim.incarnation >= own.claim.incarnation:
-            own.claim = replace(own.claim, incarnation=claim.incarnation + 1)
+        if rumor.incarnation >= own.rumor.incarnation:
+            own.rumor = replace(own.rumor, incarnation=rumor.incarnation + 1)
             own.tellings = self._tellings()
-        self._send(sender, Message((own.claim,)))
+        self._send(sender, Message((own.rumor,)))
 
     def _acquit(self, member: _Member, witness: NodeId) -> None:
         """Clear a suspicion because ``witness`` hears the member, and let the accused know of
         it.
         """
-        if member.claim.state != "active":
-            self._send(witness, Message((member.claim,)))
-            member.claim = Claim(member.claim.node, member.claim.incarnation)
+        if member.rumor.state != "active":
+            self._send(witness, Message((member.rumor,)))
+            member.rumor = Rumor(member.rumor.node, member.rumor.incarnation)
             member.tellings = 0
 
-    def _believe(self, member: _Member, claim: Claim, now: float) -> None:
-        """Adopt a higher-ranking claim, or merge the accusers of an equal one, and spread it."""
-        known = member.claim
-        if claim.rank < known.rank:
+    def _believe(self, member: _Member, rumor: Rumor, now: float) -> None:
+        """Adopt a higher-ranking rumor, or merge the accusers of an equal one, and spread it."""
+        known = member.rumor
+        if rumor.rank < known.rank:
             return
-        if claim.rank == known.rank:
-            accusers = tuple(dict.fromkeys(known.accusers + claim.accusers))[: CONFIRMATIONS + 1]
+        if rumor.rank == known.rank:
+            accusers = tuple(dict.fromkeys(known.accusers + rumor.accusers))[: CONFIRMATIONS + 1]
             if len(accusers) == len(known.accusers):
                 return
-            claim = replace(claim, accusers=accusers)
+            rumor = replace(rumor, accusers=accusers)
         else:
             member.since = now
-        member.claim, member.tellings = claim, self._tellings()
+        member.rumor, member.tellings = rumor, self._tellings()
 
     def _tellings(self) -> int:
         return TELLINGS * math.ceil(math.log2(len(self._members) + 2))
@@ -336,7 +336,7 @@ class Gossip:
         news = [one for one in (self._own, *self._members.values()) if one.tellings > 0]
         news = sorted(news, key=lambda one: -one.tellings)[:AT_ONCE_MAX]
         if news:
-            message = Message(tuple(one.claim for one in news))
+            message = Message(tuple(one.rumor for one in news))
             for listener in self._some(heard, LISTENERS):
                 self._send(listener, message)
                 for one in news:
@@ -347,9 +347,9 @@ class Gossip:
     def _changes(self) -> list[Transition]:
         changes = []
         for node, member in self._members.items():
-            if member.claim.state != member.state:
-                changes.append(Transition(node, member.state, member.claim.state))
-                member.state = member.claim.state
+            if member.rumor.state != member.state:
+                changes.append(Transition(node, member.state, member.rumor.state))
+                member.state = member.rumor.state
         return changes
 
     def _send(self, receiver: NodeId, message: Message) -> None:

@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from cluster_core.catalog.schema import partition_indexes, unique_backfill
-from cluster_core.catalog.schema.key_claims import KeyClaims
+from cluster_core.catalog.schema.key_assignment import KeyAssigner
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
@@ -216,7 +216,7 @@ async def test_an_unfinished_upgrade_keeps_the_old_limit_and_backfill(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
-    monkeypatch.delattr(KeyClaims, "_send")
+    monkeypatch.delattr(KeyAssigner, "_send")
     await execute(cluster, [CreateNode(("A",), {"p0": at}) for at in range(20)])
     for at in range(64):
         await cluster.declare_index("B" if at else "A", f"p{at}", unique=not at)
@@ -230,7 +230,7 @@ async def test_an_unfinished_upgrade_keeps_the_old_limit_and_backfill(
 async def test_a_long_build_reports_progress_and_delays_no_index_on_an_unused_label(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    send, shown = KeyClaims.send, []
+    send, shown = KeyAssigner.send, []
     show = "SHOW INDEXES YIELD name, populationPercent WHERE name = 'a' RETURN populationPercent"
 
     async def observed(self, batch):
@@ -240,7 +240,7 @@ async def test_a_long_build_reports_progress_and_delays_no_index_on_an_unused_la
         shown.append((await cluster.execute_cypher(show)).rows[0][0])
         return await send(self, batch)
 
-    monkeypatch.setattr(KeyClaims, "send", observed)
+    monkeypatch.setattr(KeyAssigner, "send", observed)
     monkeypatch.setattr(unique_backfill, "BATCH_MAX", 30)
     await execute(cluster, [CreateNode(("A",), {"p": at}) for at in range(400)])
     await cluster.execute_cypher("CREATE CONSTRAINT a FOR (a:A) REQUIRE a.p IS UNIQUE")

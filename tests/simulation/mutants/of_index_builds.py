@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster_core.catalog.schema import key_claims
+from cluster_core.catalog.schema import key_assignment
 from cluster_core.catalog.schema.index_backfill import IndexBackfill
-from cluster_core.catalog.schema.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.schema.key_assignment import AssignmentBatch, KeyAssigner
 from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.graph.evaluation import key_ownership
 from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
@@ -33,28 +33,28 @@ def releases_unowned_keys_silently(patch: pytest.MonkeyPatch) -> None:
 
 def claims_locked_keys(patch: pytest.MonkeyPatch) -> None:
     """A bulk claim ignores the lock of its key."""
-    patch.setattr(key_claims, "_is_locked", lambda *_: False)
+    patch.setattr(key_assignment, "_is_locked", lambda *_: False)
 
 
 def claims_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """A bulk claim trusts the absence of a tombstone that may have been collected."""
-    patch.setattr(key_claims, "_may_have_collected", lambda *_: False)
+    patch.setattr(key_assignment, "_may_have_collected", lambda *_: False)
 
 
 def claims_keys_of_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
     """A bulk claim writes into an index that the partition has cleared."""
-    patch.setattr(key_claims, "_is_dropped", lambda *_: False)
+    patch.setattr(key_assignment, "_is_dropped", lambda *_: False)
 
 
 def forgets_contested_claims(patch: pytest.MonkeyPatch) -> None:
     """A contested claim counts as assigned."""
-    send = KeyClaims.send
+    send = KeyAssigner.send
 
-    async def careless(self: KeyClaims, batch: ClaimBatch) -> list[bytes]:
+    async def careless(self: KeyAssigner, batch: AssignmentBatch) -> list[bytes]:
         await send(self, batch)
         return []
 
-    patch.setattr(KeyClaims, "send", careless)
+    patch.setattr(KeyAssigner, "send", careless)
 
 
 def overlooks_intents_on_unused_labels(patch: pytest.MonkeyPatch) -> None:

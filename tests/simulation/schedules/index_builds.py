@@ -14,7 +14,7 @@ import pytest
 
 from cluster_core.catalog.schema import unique_backfill
 from cluster_core.catalog.schema.index_progress import ASKED_MAX, IndexProgress
-from cluster_core.catalog.schema.key_claims import KeyClaims
+from cluster_core.catalog.schema.key_assignment import KeyAssigner
 from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.errors import AlreadyExists, KotobaError, RequestError
@@ -55,7 +55,7 @@ async def claim_released_keys(world: World) -> None:
     """Vertices give up their keys in every way between the read and the claim."""
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world, PEOPLE + 8)
-    with held(KeyClaims, "send") as senders:
+    with held(KeyAssigner, "send") as senders:
         await _declare_and_read(world, senders)
         await execute(node, DeleteNode(made[0]))
         await execute(node, UpdateNode(made[1], {"email": "new"}))
@@ -78,7 +78,7 @@ async def claim_locked_keys(world: World) -> None:
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world)
     with held(IntentResolver, "finish"):
-        with held(KeyClaims, "send") as senders:
+        with held(KeyAssigner, "send") as senders:
             await _declare_and_read(world, senders)
             await transact(node, *map(DeleteNode, made))
         await asyncio.sleep(0.2)
@@ -90,7 +90,7 @@ async def claim_after_garbage_collection(world: World) -> None:
     """Claims arrive after the tombstones of their keys have expired. Needs a short retention."""
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world)
-    with held(KeyClaims, "send") as senders:
+    with held(KeyAssigner, "send") as senders:
         await _declare_and_read(world, senders)
         deleted = (await transact(node, *map(DeleteNode, made[::2]))).timestamp
         await world.until(
@@ -106,7 +106,7 @@ async def claim_after_a_drop(world: World) -> None:
     """One server's claims arrive after the other servers have cleared the dropped index."""
     watch, node = Watch(world), world.nodes[0]
     await _populate(world)
-    with held(KeyClaims, "send") as senders:
+    with held(KeyAssigner, "send") as senders:
         await _declare_and_read(world, senders)
         await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
         for sender in senders[1:]:
@@ -168,7 +168,7 @@ async def crash_between_claims(world: World) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(unique_backfill, "BATCH_MAX", 3)
-        with held(KeyClaims, "send") as senders:
+        with held(KeyAssigner, "send") as senders:
             await _declare_and_read(world, senders)
         changing = asyncio.ensure_future(change())
         for pause_s in (0.05, 1.0, 1.0):

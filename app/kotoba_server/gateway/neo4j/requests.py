@@ -17,7 +17,7 @@ from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import from_text
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of
 from kotoba_server.gateway.parsing.bodies import Bodies
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON, headers_of, media_type_of
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX
@@ -35,7 +35,7 @@ _POINT: Final = re.compile(r"SRID=(\d{1,9}); ?POINT ?(?:Z ?)?\(([^()]{1,200})\)"
 
 
 async def read_request(
-    bodies: Bodies, scope: Scope, receive: Receive, claim: Claim, model: type[M]
+    bodies: Bodies, scope: Scope, receive: Receive, allocation: Allocation, model: type[M]
 ) -> tuple[M | None, bool]:
     """Return the request, which is None without a body, and whether its parameters are typed."""
     from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
@@ -44,11 +44,11 @@ async def read_request(
     is_empty = headers.get(b"content-length", b"0") == b"0" and b"transfer-encoding" not in headers
     may_lack_type = is_empty and b"origin" not in headers  # a page could send it without preflight
     media_type = JSON if may_lack_type else media_type_of(headers, _MEDIA_TYPES)
-    body = await bodies.read(scope, receive, headers, None, "cypher_body_bytes_max", claim)
+    body = await bodies.read(scope, receive, headers, None, "cypher_body_bytes_max", allocation)
     if not body:
         return None, False
-    document = await parse_object(body, bodies.time_slice(), claim.add)
-    claim.add(-len(body))
+    document = await parse_object(body, bodies.time_slice(), allocation.add)
+    allocation.add(-len(body))
     if len(document) > _FIELDS_MAX:
         raise invalid("body", f"has more than {_FIELDS_MAX} fields")
     try:

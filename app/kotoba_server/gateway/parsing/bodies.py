@@ -15,7 +15,11 @@ from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, refuse_very_many_values
-from kotoba_server.gateway.parsing.parameter_memory import UNCLAIMED_BYTES, Claim, ParameterMemory
+from kotoba_server.gateway.parsing.parameter_memory import (
+    UNCLAIMED_BYTES,
+    Allocation,
+    ParameterMemory,
+)
 from kotoba_server.gateway.parsing.requests import (
     JSON,
     Headers,
@@ -73,11 +77,11 @@ class Bodies:
         headers: Headers,
         bytes_max: int | None = None,
         setting: str = "body_bytes_max",
-        claim: Claim | None = None,
+        allocation: Allocation | None = None,
     ) -> bytes:
         """Read a body of at most ``bytes_max``, and never more than the limit ``setting``.
 
-        Its memory is added to ``claim``, or else is reserved until :func:`release_body`.
+        Its memory is added to ``allocation``, or else is reserved until :func:`release_body`.
 
         While a slow client sends, its key may be revoked or the cluster may get its first key. So
         access is checked again, unless the body arrived together with the headers.
@@ -88,10 +92,10 @@ class Bodies:
         declared = declared_length(headers, bytes_max, name)
         try:
             receive = self._access.receiving(scope, receive, declared)
-            if claim is not None:
+            if allocation is not None:
                 if declared and declared > UNCLAIMED_BYTES:
                     await self._memory.admit("parameters", declared)
-                receive = _counted(receive, claim.add)
+                receive = _counted(receive, allocation.add)
             elif not declared or BODY_COPIES * declared > UNCLAIMED_BYTES:
                 await self._memory.admit("bodies", BODY_COPIES * (declared or 0))
                 receive = _counted(receive, self._reserving(scope))
@@ -113,14 +117,14 @@ class Bodies:
         receive: Receive,
         bytes_max: int | None = None,
         setting: str = "body_bytes_max",
-        claim: Claim | None = None,
+        allocation: Allocation | None = None,
     ) -> bytes:
         """Like :meth:`read`, for a route that takes JSON and no query parameters."""
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         if scope["query_string"]:
             parameters_of(scope["query_string"], NoParameters)
-        return await self.read(scope, receive, headers, bytes_max, setting, claim)
+        return await self.read(scope, receive, headers, bytes_max, setting, allocation)
 
     async def request(
         self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int

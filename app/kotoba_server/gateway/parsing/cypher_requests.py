@@ -19,7 +19,7 @@ from kotoba_server.gateway.parsing.bodies import (
     request_of,
 )
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
 
@@ -34,19 +34,19 @@ _FIELDS_MAX: Final = 100
 
 
 async def read_cypher_request(
-    bodies: Bodies, scope: Scope, receive: Receive, claim: Claim
+    bodies: Bodies, scope: Scope, receive: Receive, allocation: Allocation
 ) -> tuple[CypherRequest, dict[str, Datum]]:
-    """Return the request and its parameters, whose memory is added to ``claim``."""
-    body = await bodies.json(scope, receive, setting="cypher_body_bytes_max", claim=claim)
+    """Return the request and its parameters, whose memory is added to ``allocation``."""
+    body = await bodies.json(scope, receive, setting="cypher_body_bytes_max", allocation=allocation)
     time_slice = bodies.time_slice()
     if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
         request = _parsed(body)
     else:
         from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
-        request = _validated(await parse_object(body, time_slice, claim.add))
+        request = _validated(await parse_object(body, time_slice, allocation.add))
     parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
-    claim.add(-len(body))
+    allocation.add(-len(body))
     return request, parameters
 
 

@@ -1,6 +1,6 @@
 """Memory accounting of Cypher requests: their bytes on the wire and their decoded parameters.
 
-A request claims memory as it arrives and as it is decoded, and holds it until its statement ends.
+A request is charged as it arrives and as it is decoded, until its statement ends.
 """
 
 from __future__ import annotations
@@ -12,7 +12,14 @@ from cluster_core.common.resources.memory import Ceiling, MemoryBudget, Reservat
 from cluster_core.common.resources.tenants import Owner
 from cluster_core.errors import TooLarge
 
-__all__ = ["SPLIT_ADVICE", "UNCLAIMED_BYTES", "AddMemory", "Claim", "ParameterMemory", "TextSize"]
+__all__ = [
+    "SPLIT_ADVICE",
+    "UNCLAIMED_BYTES",
+    "AddMemory",
+    "Allocation",
+    "ParameterMemory",
+    "TextSize",
+]
 
 UNCLAIMED_BYTES: Final = 64 << 10
 """A request up to this size is outside the budget."""
@@ -31,12 +38,12 @@ class ParameterMemory(NamedTuple):
 
 
 class AddMemory(Protocol):
-    """:meth:`Claim.add`, as a decoder takes it."""
+    """:meth:`Allocation.add`, as a decoder takes it."""
 
     def __call__(self, size: int, scratch: int = 0, /) -> None: ...
 
 
-class Claim:
+class Allocation:
     """The memory of one request."""
 
     __slots__ = ("_memory", "_size", "owner", "reservation")
@@ -75,15 +82,15 @@ class Claim:
             self.reservation.release()
         self._size = size
 
-    def hand_over(self) -> Claim:
-        """Move everything to a new claim, and return that."""
-        other = Claim(self._memory)
+    def hand_over(self) -> Allocation:
+        """Move everything to a new allocation, and return that."""
+        other = Allocation(self._memory)
         other._size, other.reservation = self._size, self.reservation
         self._size, self.reservation = 0, None
         return other
 
     def close(self) -> None:
-        """Release everything. The claim may be used again."""
+        """Release everything. The allocation may be used again."""
         self._size = 0
         if self.reservation is not None:
             self.reservation.release()

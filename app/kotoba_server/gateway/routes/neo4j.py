@@ -27,7 +27,7 @@ from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, 
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
-from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import ClientGone, Forbidden, invalid, presentable
 from kotoba_server.gateway.rendering.responses import to_fastapi
@@ -46,7 +46,7 @@ __all__ = ["root_url", "router"]
 
 M = TypeVar("M", bound=BaseModel)
 _Step = Literal["run", "begin", "continue", "commit", "rollback"]
-_Handler = Callable[[Request, _Step, Exchange, Claim], Awaitable[Response]]
+_Handler = Callable[[Request, _Step, Exchange, Allocation], Awaitable[Response]]
 
 _KEPT_STATUSES: Final = (401, 413, 415, 429, 503)
 """Proxies and clients act on these, so they are not replaced by Neo4j's 200 or 400."""
@@ -56,7 +56,9 @@ _BOOKMARKS: Final = msgspec.json.Decoder(list[str])
 router: Final = APIRouter(prefix="/db/{database}", route_class=RawRoute, tags=["neo4j"])
 
 
-async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim) -> Response:
+async def _query(
+    request: Request, step: _Step, exchange: Exchange, allocation: Allocation
+) -> Response:
     media_type = TYPED if TYPED.decode() in request.headers.get("accept", "") else JSON
     summary: dict[str, Any] = {}
     number = request.path_params.get("id", "")
@@ -65,7 +67,7 @@ async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim
             exchange.rollback(number)
             return Response()
         with ExitStack() as stack:
-            query, has_types = await _read(request, exchange, claim, Neo4jQuery, stack)
+            query, has_types = await _read(request, exchange, allocation, Neo4jQuery, stack)
             query = query or Neo4jQuery()
             if query.impersonated_user:
                 raise Forbidden("Impersonation is not supported. Sign in as that user")
@@ -105,11 +107,13 @@ async def _query(request: Request, step: _Step, exchange: Exchange, claim: Claim
 
 
 async def _read(
-    request: Request, exchange: Exchange, claim: Claim, model: type[M], stack: ExitStack
+    request: Request, exchange: Exchange, allocation: Allocation, model: type[M], stack: ExitStack
 ) -> tuple[M | None, bool]:
     """Read the body, and then enter the path's transaction, which a bad body rolls back too."""
     try:
-        return await read_request(exchange.bodies, request.scope, request.receive, claim, model)
+        return await read_request(
+            exchange.bodies, request.scope, request.receive, allocation, model
+        )
     finally:
         if number := request.path_params.get("id"):
             stack.enter_context(exchange.transaction(number))
@@ -124,7 +128,9 @@ def _kept_status(error: KotobaError, exchange: Exchange) -> int | None:
     return error.status if error.status in _KEPT_STATUSES and is_of_body else None
 
 
-async def _statements(request: Request, step: _Step, exchange: Exchange, claim: Claim) -> Response:
+async def _statements(
+    request: Request, step: _Step, exchange: Exchange, allocation: Allocation
+) -> Response:
     summary: dict[str, Any] = {"errors": []}
     number, refusal, is_read = request.path_params.get("id", ""), None, False
     try:
@@ -132,7 +138,7 @@ async def _statements(request: Request, step: _Step, exchange: Exchange, claim: 
             exchange.rollback(number)
             return Response(dumps({"results": [], **summary}), media_type=JSON.decode())
         with ExitStack() as stack:
-            given, _ = await _read(request, exchange, claim, Neo4jStatements, stack)
+            given, _ = await _read(request, exchange, allocation, Neo4jStatements, stack)
             statements, is_read = given.statements if given else [], True
             if not number:
                 mode = request.headers.get("access-mode")
@@ -238,8 +244,8 @@ class _StatementsBody:
 def _add(handler: _Handler, step: _Step, path: str, summary: str) -> None:
     async def endpoint(request: Request) -> Response:
         exchange = Exchange(request)
-        with closing(Claim(exchange.bodies.parameter_memory)) as claim:
-            return await handler(request, step, exchange, claim)
+        with closing(Allocation(exchange.bodies.parameter_memory)) as allocation:
+            return await handler(request, step, exchange, allocation)
 
     is_query, is_rollback = handler is _query, step == "rollback"
     inputs: list[type] = [_InTransaction if "{id}" in path else _InDatabase]

@@ -17,7 +17,7 @@ from cluster_core.topology.membership.failure_detector import (
     MemberState,
     Transition,
 )
-from cluster_core.topology.membership.gossip import Claim, Gossip, Message
+from cluster_core.topology.membership.gossip import Gossip, Message, Rumor
 
 CONFIG = MembershipConfig(suspect_after_ms=1_000, failure_timeout_ms=5_000)
 TICK_S = 0.25
@@ -201,7 +201,7 @@ def test_more_confirmations_shorten_the_suspicion_timeout() -> None:
             node.gossip.tick(now)
             if not since and node.gossip.state(A) == "suspected":
                 since = now
-                node.gossip.step(B, Message((Claim(A, 0, "suspected", confirming),)), now)
+                node.gossip.step(B, Message((Rumor(A, 0, "suspected", confirming),)), now)
         return now - since
 
     alone, one, two, three = patience(), patience(B), patience(B, C), patience(B, C, D)
@@ -319,7 +319,7 @@ def test_first_hand_contact_outweighs_an_accusation() -> None:
     node = Network(4).nodes[A]
     node.ears.lost(B, 0.0)
     node.gossip.step(C, Message(silent_ms={B: 0}), 0.1)
-    accusation = Message((Claim(B, 0, "suspected", (D,)),))
+    accusation = Message((Rumor(B, 0, "suspected", (D,)),))
     assert node.gossip.step(D, accusation, 0.2).messages == []
     assert node.gossip.tick(0.25).changes == []
 
@@ -339,22 +339,22 @@ def test_a_server_that_lost_its_incarnation_refutes_earlier_claims() -> None:
         network.cut_both_ways([A], [D])
         network.run(1.5)
         assert network.opinions(A) == {"active"}
-    assert network.nodes[B].gossip._members[A].claim == Claim(A, 3)
+    assert network.nodes[B].gossip._members[A].rumor == Rumor(A, 3)
 
 
 def test_only_the_accused_raises_its_incarnation_above_that_of_the_accusation() -> None:
     network = Network(2)
     accused = network.nodes[A].gossip
-    accusation = Message((Claim(A, 7, "suspected", (C,)),))
-    answer = [(B, Message((Claim(A, 8),)))]
+    accusation = Message((Rumor(A, 7, "suspected", (C,)),))
+    answer = [(B, Message((Rumor(A, 8),)))]
     assert accused.step(B, accusation, 0.0).messages == answer
     assert accused.step(B, accusation, 0.0).messages == answer, "which is refuted already"
-    assert accused.step(B, Message((Claim(A, 9),)), 0.0).messages == []
+    assert accused.step(B, Message((Rumor(A, 9),)), 0.0).messages == []
 
 
 def test_a_server_that_hears_the_accused_tells_it_and_ignores_the_accusation() -> None:
     network = Network(3)
-    accusation = Message((Claim(A, 0, "failed"),))
+    accusation = Message((Rumor(A, 0, "failed"),))
     assert network.nodes[B].gossip.step(C, accusation, 0.0).messages == [(A, accusation)]
     network.run(1)
     assert network.opinions(A) == {"active"}
@@ -363,9 +363,9 @@ def test_a_server_that_hears_the_accused_tells_it_and_ignores_the_accusation() -
 def test_a_refuted_claim_is_answered_with_the_refutation() -> None:
     network = Network(4)
     gossip = network.nodes[B].gossip
-    gossip.step(A, Message((Claim(A, 2),)), 0.0)
-    old = Message((Claim(A, 1, "failed"),))
-    assert gossip.step(C, old, 0.0).messages == [(C, Message((Claim(A, 2),)))]
+    gossip.step(A, Message((Rumor(A, 2),)), 0.0)
+    old = Message((Rumor(A, 1, "failed"),))
+    assert gossip.step(C, old, 0.0).messages == [(C, Message((Rumor(A, 2),)))]
 
 
 # Members.
@@ -392,7 +392,7 @@ def test_claims_are_dropped_with_their_members() -> None:
     assert [gossip.state(node) for node in (A, C, D)] == ["failed", "active", "active"]
     gossip.set_members([C])
     assert gossip.state(A) == "active"
-    assert gossip.step(C, Message((Claim(A, 0, "failed"),), (A,)), 7.0).messages == [(C, Message())]
+    assert gossip.step(C, Message((Rumor(A, 0, "failed"),), (A,)), 7.0).messages == [(C, Message())]
 
 
 def test_messages_are_bounded_when_half_of_the_cluster_is_gone() -> None:
@@ -404,7 +404,7 @@ def test_messages_are_bounded_when_half_of_the_cluster_is_gone() -> None:
     for _ in range(8):
         network.run(TICK_S)
         letters = [letter for _, _, _, letter in network._events if letter is not None]
-        sizes |= {max(len(one.claims), len(one.missing), len(one.silent_ms)) for _, one in letters}
+        sizes |= {max(len(one.rumors), len(one.missing), len(one.silent_ms)) for _, one in letters}
     assert max(sizes) == 32
 
 

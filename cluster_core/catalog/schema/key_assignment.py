@@ -1,4 +1,4 @@
-"""Bulk key claims: the backfill of a unique index assigns uncontested keys without transactions.
+"""Key assignment: the backfill of a unique index assigns uncontested keys without transactions.
 
 A vertex's leader reads its key from the applied state, and the key's leader later writes the entry.
 No lock is held in between, so the vertex may have given up the key meanwhile. The key's leader
@@ -50,7 +50,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
 
-__all__ = ["ClaimBatch", "KeyClaims"]
+__all__ = ["AssignmentBatch", "KeyAssigner"]
 
 CLAIMS_MAX: Final = 1_000
 """Claims in one log entry: about 2 ms of evaluation and 80 kB."""
@@ -60,27 +60,29 @@ REQUESTS_MAX: Final = 8
 
 _Key = Annotated[UniqueKey, msgspec.Meta(min_length=36, max_length=36)]
 _Vertex = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
-_Claim = tuple[_Key, _Vertex]
+_Assignment = tuple[_Key, _Vertex]
 
 
 class _Request(msgspec.Struct, array_like=True, frozen=True):
     group: Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
     index_id: int
     read_at: Timestamp
-    claims: list[_Claim]
+    claims: list[_Assignment]
 
 
 _CLAIM: Final = Method("index.claim", _Request, list[_Vertex])
 
 
-class ClaimBatch:
+class AssignmentBatch:
     """The claims of vertices from any number of partitions, grouped by the partition of the key."""
 
     def __init__(self, index: IndexDefinition, engine: Engine, partitions: Partitions) -> None:
         self._index = index
         self._engine = engine
         self._partitions = partitions
-        self._claims: dict[Partition, list[_Claim]] = {partition: [] for partition in partitions}
+        self._claims: dict[Partition, list[_Assignment]] = {
+            partition: [] for partition in partitions
+        }
         self._read_at: Timestamp = keys.TIMESTAMP_MAX
         """Every change that a read has missed commits above this time."""
 
@@ -103,7 +105,7 @@ class ClaimBatch:
         claims = compress(zip(found, map(record_entity, live, records), strict=True), found)
         partitions = partitions_of_keys(filter(None, found), self._partitions)
         for partition, claim in zip(partitions, claims, strict=True):
-            self._claims[partition].append(cast("_Claim", claim))
+            self._claims[partition].append(cast("_Assignment", claim))
         return vertices
 
     def requests(self) -> Iterator[_Request]:
@@ -114,7 +116,7 @@ class ClaimBatch:
                 yield _Request(group_of(partition), self._index.id, self._read_at, some)
 
 
-class KeyClaims:
+class KeyAssigner:
     """Sends and serves bulk claims."""
 
     def __init__(self, router: Router, clock: HybridClock, timeout_s: float) -> None:
@@ -123,7 +125,7 @@ class KeyClaims:
         self._timeout_s = timeout_s
         router.rpc.serve(_CLAIM, self._serve)
 
-    async def send(self, batch: ClaimBatch) -> list[Digest]:
+    async def send(self, batch: AssignmentBatch) -> list[Digest]:
         """Return the vertices whose claims are contested. All others have durably got their keys.
 
         After an error, any of the claims may have been assigned.

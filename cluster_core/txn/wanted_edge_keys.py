@@ -1,4 +1,4 @@
-"""Claims of edge keys across the attempts of one request (``graph/evaluation/edge_keys.py``).
+"""Wanted edge keys, across the attempts of one request (``graph/evaluation/edge_keys.py``).
 
 The first attempt assumes that its keys are free. If one is not, the attempt ends in a conflict, and
 the next one takes the key from its current owner, provided that this edge no longer has it.
@@ -12,13 +12,13 @@ from cluster_core.graph.evaluation.parts import Part
 from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.txn.key_owners import KeyOwners
 
-__all__ = ["EdgeClaims"]
+__all__ = ["WantedEdgeKeys"]
 
 _Parts = list[tuple[int, int, Part]]
 
 
-class EdgeClaims:
-    """The keys that a request's last attempt claimed for edges, and their last known owners."""
+class WantedEdgeKeys:
+    """The keys that a request's last attempt wanted for edges, and their last known owners."""
 
     def __init__(self, lookup: KeyOwners, partitions: Partitions) -> None:
         self.keys: list[UniqueKey] = []
@@ -27,7 +27,7 @@ class EdgeClaims:
         self._owners: dict[UniqueKey, bytes] = {}
 
     def complete(self, parts: _Parts) -> _Parts:
-        """Note the claims among the ``parts`` of an attempt, and displace the known owners."""
+        """Note the keys among the ``parts`` of an attempt, and displace the known owners."""
         self.keys = claimed_by_edges(parts)
         return displace_owners(parts, self._owners, self._partitions) if self._owners else parts
 
