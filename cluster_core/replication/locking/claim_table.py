@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 from bisect import insort
 from collections.abc import Callable, Iterable, Iterator
+from enum import IntEnum
 from itertools import chain, count, islice
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -29,7 +30,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSetMatcher
 from cluster_core.replication.locking.claims import Claim, Writes, covering_keys, group_of_key
 
-__all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder"]
+__all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder", "Tier"]
 
 BLOCKERS_MAX: Final = 16
 """A waiter learns of so many at a time."""
@@ -61,10 +62,20 @@ class Blocker(msgspec.Struct, array_like=True, frozen=True):
     """For how long the owner has had claims here. None if the claim is ahead in the queue."""
 
 
-class _Rank(NamedTuple):
-    """A place in the queue: first those that break a deadlock, then the urgent, then the rest."""
+class Tier(IntEnum):
+    """The parts of the queue, from its head."""
 
-    tier: int
+    DEADLOCK_WINNER = 0
+    """Another member of a deadlock has given way to the request. The latest winner is first."""
+    URGENT = 1
+    """The request's owner is out of patience."""
+    NORMAL = 2
+
+
+class _Rank(NamedTuple):
+    """A place in the queue."""
+
+    tier: Tier
     age: tuple[int, int]
 
 
@@ -89,7 +100,7 @@ class Holder:
         self.statement = 0
         self.kept, self.granted = Claim(), Claim()
         self.wanted: Claim | None = None
-        self.rank = _Rank(2, owner.age)
+        self.rank = _Rank(Tier.NORMAL, owner.age)
         self.since = asyncio.get_running_loop().time()
         """When it first held a claim, or else first asked for one."""
         self.is_broken = False
@@ -171,10 +182,10 @@ class ClaimTable:
         self._dequeue(holder)
         self._grant_next()
 
-    def hurry(self, holder: Holder) -> None:
+    def prioritize(self, holder: Holder) -> None:
         """Move a request ahead of those that have more time."""
-        if holder.wanted is not None and holder.rank.tier > 1:
-            self._move(holder, _Rank(1, holder.owner.age))
+        if holder.wanted is not None and holder.rank.tier is Tier.NORMAL:
+            self._move(holder, _Rank(Tier.URGENT, holder.owner.age))
             self._grant_next()
 
     def demote(self, number: int, statement: int, waiter: int, *, with_kept: bool) -> None:
@@ -191,7 +202,7 @@ class ClaimTable:
         self._index(holder, holder.kept)
         if demoted:
             self._enqueue(holder, demoted)
-        self._move(favoured, _Rank(0, (next(self._promotions), 0)))
+        self._move(favoured, _Rank(Tier.DEADLOCK_WINNER, (next(self._promotions), 0)))
         self._grant_next()
 
     def narrow(self, number: int, searches: list[PredicateRead]) -> None:
@@ -293,7 +304,7 @@ class ClaimTable:
     def _dequeue(self, holder: Holder) -> None:
         if holder.wanted is not None:
             self._queue.remove(holder)
-            holder.wanted, holder.rank = None, _Rank(2, holder.owner.age)
+            holder.wanted, holder.rank = None, _Rank(Tier.NORMAL, holder.owner.age)
         holder.wake()
 
     def _index(self, holder: Holder, claim: Claim) -> None:

@@ -118,15 +118,17 @@ class Claim(msgspec.Struct, array_like=True):
     def shares(self, leaders: Mapping[GroupId, NodeId]) -> dict[NodeId, Claim]:
         """Return the part for each of ``leaders``, in the order of their names."""
         nodes = sorted(set(leaders.values()))
-        found = {it: msgspec.structs.replace(self, locks={}, writes={}, reads={}) for it in nodes}
-        by_prefix = {keys.group_prefix(group): found[node] for group, node in leaders.items()}
+        shares = {
+            node: msgspec.structs.replace(self, locks={}, writes={}, reads={}) for node in nodes
+        }
+        by_prefix = {keys.group_prefix(group): shares[node] for group, node in leaders.items()}
         for key in self.locks:
             by_prefix[key[:2]].locks[key] = None
         for key in self.writes:
             by_prefix[key[:2]].writes[key] = None
         for key in self.reads:
             by_prefix[key[:2]].reads[key] = None
-        return found
+        return shares
 
     def conflicts_with(self, other: Claim) -> bool:
         return (

@@ -39,7 +39,7 @@ def segment_id(transaction: bytes, number: int, *, is_last: bool) -> bytes:
 
 def is_complete(share: Iterable[Intent]) -> bool:
     """Return True if a partition has all segments, given that it has resolved none."""
-    return any(len(one.transaction) == _LAST_SEGMENT_ID_BYTES for one in share)
+    return any(len(intent.transaction) == _LAST_SEGMENT_ID_BYTES for intent in share)
 
 
 def outcome_key(group: GroupId, transaction: bytes) -> bytes:

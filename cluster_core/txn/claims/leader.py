@@ -1,7 +1,7 @@
 """Claim leader: serves the claim table of the partitions that this server leads.
 
 A request waits for a short time only. If it is not granted by then, it keeps its place in the
-queue, and the response names its blockers. The claimant then decides whom to pass, and asks again.
+queue, and the response names its blockers. The claimant may preempt those when it asks again.
 
 A grant blocks new writes, but intents may have been prepared before it. So the leader *drains*
 those, and only then reports whether the claimed data is still that of the claimant's snapshot.
@@ -10,6 +10,7 @@ those, and only then reports whether the claimed data is still that of the claim
 from __future__ import annotations
 
 import asyncio
+from enum import Enum, auto
 from math import inf
 from operator import itemgetter
 from typing import Final
@@ -17,7 +18,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, within
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, now
 from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, lose_priority
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
@@ -57,7 +58,7 @@ class ClaimRequest(msgspec.Struct, array_like=True, frozen=True):
     """The snapshot to validate, if any."""
     wait_ms: Milliseconds = 0
     """With 0, a claim that cannot be granted is not queued."""
-    passes: list[int] = []
+    preempts: list[int] = []
     """The owners whose claims are revoked first."""
     is_urgent: bool = False
     confirms: bool = False
@@ -103,9 +104,20 @@ class _Narrowing(msgspec.Struct, array_like=True, frozen=True):
     searches: list[PredicateRead]
 
 
+class _Drain(Enum):
+    """The outcome of waiting for the intents that touch a grant."""
+
+    CURRENT = auto()
+    """None is left, and the claimed data is that of the request's snapshot."""
+    STALE = auto()
+    """None is left, but the data has changed, or the request has no snapshot."""
+    UNFINISHED = auto()
+    """An intent is left, and the claimant has to ask again."""
+
+
 ACQUIRE: Final = Method("claims.acquire", ClaimRequest, Grant)
 REVOKED: Final = Method("claims.revoked", Codec.unsigned(8), EMPTY)
-"""Tells a coordinator that one of its transactions has been passed."""
+"""Tells a coordinator that one of its transactions has been preempted."""
 _DEMOTE: Final = Method("claims.demote", Demotion, EMPTY)
 _NARROW: Final = Method("claims.narrow", _Narrowing, EMPTY)
 """A server of 0.6.0 ignores it, and keeps the reservation until its owner ends."""
@@ -167,8 +179,8 @@ class ClaimLeader:
     async def _serve_acquire(self, peer: NodeId, request: ClaimRequest) -> Grant:
         until, holder = in_ms(request.wait_ms), self._enter(request)
         if request.is_urgent:
-            self._table.hurry(holder)
-        for number in request.passes:
+            self._table.prioritize(holder)
+        for number in request.preempts:
             await self._revoke(number)
         has_waited = holder.wanted is not None
         if has_waited and not request.wait_ms:
@@ -181,12 +193,15 @@ class ClaimLeader:
             if not is_woken and holder.wanted is not None:
                 return Grant(False, True, blockers=self._table.blockers(holder))
         if request.confirms:
-            await concurrently([confirm(self._router.leading(one)[0]) for one in request.groups])
-        if (is_current := await self._drain(holder, request, until)) is None:
+            await concurrently(
+                [confirm(self._router.leading(group)[0]) for group in request.groups]
+            )
+        if (drain := await self._drain(holder, request, until)) is _Drain.UNFINISHED:
             return Grant(False, has_waited)
         commit = self._table.last_commit(holder.granted.locks)
-        floor = max([commit, *(one.last_written for one in self._require_held(holder, request))])
-        return Grant(True, has_waited, is_current and commit <= request.since, floor)
+        evaluations = self._require_held(holder, request)
+        floor = max([commit, *(evaluation.last_written for evaluation in evaluations)])
+        return Grant(True, has_waited, drain is _Drain.CURRENT and commit <= request.since, floor)
 
     def _enter(self, request: ClaimRequest) -> Holder:
         for group in request.groups:
@@ -205,9 +220,8 @@ class ClaimLeader:
             raise NoLeader("the claims of this transaction have ended")
         return [self._router.leading(group)[1] for group in request.groups]
 
-    async def _drain(self, holder: Holder, request: ClaimRequest, until: float) -> bool | None:
-        """Wait out the intents that touch the grant, and return True if it is current. Return None
-        if one remains at ``until``."""
+    async def _drain(self, holder: Holder, request: ClaimRequest, until: float) -> _Drain:
+        """Wait out the intents that touch the grant until ``until``, and validate it."""
         is_current, time_slice = (
             bool(request.since),
             TimeSlice(KEYS_PER_READ_SET, queue=LOCK_HOLDERS),
@@ -218,14 +232,14 @@ class ClaimLeader:
             _, evaluation = self._router.leading(group)
             while evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
                 if not await _wait(evaluation.locks.released(intent.locks[0][0]), until):
-                    return None
+                    return _Drain.UNFINISHED
                 _, evaluation = self._router.leading(group)
             if is_current and (read_set.entries or evaluation.is_written_after(read_set.since)):
                 try:
                     validate_read_set(evaluation, read_set, self._limits)
                 except (Outdated, Conflict):
                     is_current = False
-        return is_current
+        return _Drain.CURRENT if is_current else _Drain.STALE
 
     async def _revoke(self, number: int) -> None:
         if (holder := self._table.holders.get(number)) is None:
@@ -240,14 +254,13 @@ class ClaimLeader:
         holders = self._table.holders
         try:
             while holders:
-                before = within(0)
+                before = now()
                 await asyncio.sleep(SWEEP_S)
                 old = [holder for holder in holders.values() if holder.since <= before]
                 alive = await probe(self._router, [holder.owner for holder in old], inf)
                 for holder in old:
-                    if (number := holder.owner.number) not in alive and holders.get(
-                        number
-                    ) is holder:
+                    number = holder.owner.number
+                    if number not in alive and holders.get(number) is holder:
                         await self._revoke(number)
         finally:
             self._sweeping = None
@@ -255,6 +268,6 @@ class ClaimLeader:
 
 async def _wait(future: asyncio.Future[None], until: float) -> bool:
     lose_priority()
-    done, _ = await asyncio.wait([future], timeout=max(0.0, until - within(0)))
+    done, _ = await asyncio.wait([future], timeout=max(0.0, until - now()))
     future.cancel()
     return bool(done)

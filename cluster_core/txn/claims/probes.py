@@ -3,27 +3,25 @@
 A claim has no lease. It ends when a probe finds that its owner has ended, or gets no response.
 
 A waiter finds deadlocks by *edge chasing*: it follows what each blocker waits for, until it comes
-back to itself. Every member of a cycle does that, and exactly one gives way: the youngest of those
-whose contested claim no client has seen, or else the youngest of all.
+back to itself. ``waiting_policy.py`` decides which member of the cycle gives way.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final, NamedTuple
-
-import msgspec
+from typing import Final
 
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError
-from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner
+from cluster_core.replication.locking.claim_table import ClaimOwner
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import Router
 from cluster_core.replication.waiters import concurrently
+from cluster_core.txn.claims.waiting_policy import Status, Statuses
 
-__all__ = ["PROBE", "Cycle", "Status", "chase", "cycle_to_break", "probe"]
+__all__ = ["PROBE", "SILENCE_S", "chase", "probe"]
 
 SILENCE_S: Final = 2.0
 """The transactions of a coordinator that does not respond in this time count as ended."""
@@ -32,29 +30,9 @@ CHASED_MAX: Final = 1_024
 """The transactions that one search for a deadlock visits. A longer cycle ends by a timeout."""
 
 
-class Status(msgspec.Struct, array_like=True, frozen=True):
-    """The response to a probe for one transaction."""
-
-    statement: int
-    is_idle: bool
-    """Its client has not sent the next statement for a long time."""
-    blockers: list[Blocker]
-
-
-Statuses = Mapping[int, Status]
-
 PROBE: Final[Method[list[int], dict[int, Status]]] = Method(
     "claims.probe", Codec.msgpack(list[int]), Codec.msgpack(dict[int, Status]), timeless=True
 )
-
-
-class Cycle(NamedTuple):
-    """A deadlock, as its member that has to give way sees it."""
-
-    waiter: int
-    """The member that waits for this one."""
-    is_kept: bool
-    """True if the contested claim is that of a statement that has responded."""
 
 
 async def probe(router: Router, owners: Iterable[ClaimOwner], deadline: float) -> dict[int, Status]:
@@ -87,24 +65,3 @@ async def chase(router: Router, known: Statuses, deadline: float) -> Statuses:
         latest = await probe(router, unknown.values(), deadline)
         statuses.update(latest)
     return statuses
-
-
-def cycle_to_break(own: ClaimOwner, statuses: Statuses) -> Cycle | None:
-    """Return a cycle in which ``own`` has to give way. ``statuses`` includes its own."""
-
-    def rank(blocker: Blocker) -> tuple[bool, tuple[int, int]]:
-        return blocker.statement == statuses[blocker.owner.number].statement, blocker.owner.age
-
-    for is_kept in (False, True):
-        own_rank, reached, waiting = (not is_kept, own.age), {own.number}, [own.number]
-        while waiting:
-            waiter = waiting.pop()
-            for blocker in statuses[waiter].blockers:
-                if (number := blocker.owner.number) not in statuses:
-                    continue
-                if rank(blocker) == own_rank:
-                    return Cycle(waiter, is_kept)
-                if number not in reached and rank(blocker) < own_rank:
-                    reached.add(number)
-                    waiting.append(number)
-    return None

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext
+from math import inf
 
 from msgspec.structs import replace
 
@@ -18,10 +19,10 @@ from cluster_core.graph.evaluation.node_usage import NO_USAGE
 from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.replication.locking.claims import Claim
 from cluster_core.txn import atomic, executor, participant, read_validation
-from cluster_core.txn.claims import claimant, leader
-from cluster_core.txn.claims.claimant import Claimant
+from cluster_core.txn.claims import claimant, leader, waiting_policy
 from cluster_core.txn.claims.leader import ClaimLeader
-from cluster_core.txn.claims.probes import Cycle
+from cluster_core.txn.claims.requester import Requester
+from cluster_core.txn.claims.waiting_policy import Cycle
 from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.world import SIM_CONFIG
@@ -147,13 +148,13 @@ def reserves_no_predicates(patch):
 
 def renews_its_age(patch):
     """Each request is as young as if its transaction had just begun."""
-    request = Claimant._request
+    request = Requester.request
 
-    def renewed(self, node, claim, **options):
-        sent = request(self, node, claim, **options)
-        return replace(sent, owner=replace(self.owner, began=self._claimants._clock.latest))
+    def renewed(self, node, statement, share, **options):
+        sent = request(self, node, statement, share, **options)
+        return replace(sent, owner=replace(sent.owner, began=self._router.host._clock.latest))
 
-    patch.setattr(Claimant, "_request", renewed)
+    patch.setattr(Requester, "request", renewed)
 
 
 def never_widens(patch):
@@ -192,7 +193,7 @@ def keeps_its_snapshot_after_a_lock(patch):
 
 def aborts_without_a_cycle(patch):
     """A transaction gives way whenever its blocker waits too."""
-    patch.setattr(claimant, "cycle_to_break", lambda *_: Cycle(0, is_kept=True))
+    patch.setattr(waiting_policy, "cycle_to_break", lambda *_: Cycle(0, is_kept=True))
 
 
 def keeps_the_claims_of_the_dead(patch):
@@ -205,16 +206,18 @@ def keeps_the_claims_of_the_dead(patch):
 
 
 def holds_for_an_idle_transaction(patch):
-    """Under ``yield``, a waiter does not pass a holder for being idle."""
+    """Under ``yield``, a waiter does not preempt a holder for being idle."""
     patch.setattr(claimant, "IDLE_S", 3_600)
 
 
 def holds_until_the_timeout(patch):
-    """Under ``yield``, a waiter does not pass a holder that is busy."""
-    may_pass = Claimant._may_pass
-    patch.setattr(
-        Claimant, "_may_pass", lambda self, *what, is_urgent: may_pass(self, *what, is_urgent=False)
-    )
+    """Under ``yield``, a waiter does not preempt a holder that is busy."""
+    must_yield = waiting_policy._must_yield
+
+    def never_urgent(blocker, status, patience, now):
+        return must_yield(blocker, status, patience._replace(urgent_at=inf), now)
+
+    patch.setattr(waiting_policy, "_must_yield", never_urgent)
 
 
 def lets_readers_pass_a_write(patch):
@@ -387,13 +390,13 @@ MUTANTS = [
     ),
     _seen_by(
         holds_for_an_idle_transaction,
-        "a waiter passes an idle holder",
+        "a waiter preempts an idle holder",
         lock_waits.pass_an_idle_holder,
         "not passed",
     ),
     _seen_by(
         holds_until_the_timeout,
-        "a waiter passes any holder before its timeout",
+        "a waiter preempts any holder before its timeout",
         lock_waits.pass_a_busy_holder,
         "write fails",
     ),

@@ -10,7 +10,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.files.files import CsvChunk, CsvFiles
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.txn.claims.claimant import GRACE_S, QUEUED_FRACTION
+from cluster_core.txn.claims.waiting_policy import GRACE_S, QUEUED_FRACTION
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import open_transactions
 from tests.simulation.schedules.open_transactions import (

@@ -68,8 +68,8 @@ class ClaimBuilder:
         self._covered = {False: (0, 0), True: (0, 0)}
         """The numbers of changed and of locked elements so far, without and with a reservation."""
 
-    async def build(self, extent: Extent, *, is_precaution: bool = False) -> Claim:
-        """A large precaution omits the adjacency lists that it writes, five keys for each
+    async def build(self, extent: Extent, *, is_early_reservation: bool = False) -> Claim:
+        """A large early reservation omits the adjacency lists that it writes, five keys for each
         relationship. The commit is still checked against the reservations of others.
         """
         if extent is Extent.DATABASE:
@@ -83,7 +83,7 @@ class ClaimBuilder:
         if reserves:
             self._reserve(claim, extent)
         if elements:
-            with_links = reserves and not (is_precaution and len(elements) > CHANGES_MAX)
+            with_links = reserves and not (is_early_reservation and len(elements) > CHANGES_MAX)
             await self._add_changes(claim, elements, extent, with_links=with_links)
         return claim
 

@@ -85,8 +85,8 @@ be the wider one, and must not starve a statement whose own reads stay valid.
 _ADVICE: Final[dict[Loss | None, str]] = {
     None: "Lock a node before you read it, or read and write in one statement with a timeout that "
     "covers several attempts",
-    "passed": "That transaction could not wait for this one's locks any longer. Keep transactions "
-    "short, use smaller batches, or set the server's lock_waits to hold",
+    "preempted": "That transaction could not wait for this one's locks any longer. Keep "
+    "transactions short, use smaller batches, or set the server's lock_waits to hold",
     "deadlock": "This transaction gave up its locks to end a deadlock. Lock in the same order "
     "everywhere, or in one statement",
 }

@@ -26,7 +26,7 @@ results. So a statement in it also *reserves* what the transaction has read, bef
 it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
 Unless the transaction needs that reservation, it soon lapses (``precaution.py``).
 
-Under ``yield``, an explicit transaction that was passed, or whose turn has not come in time, is
+Under ``yield``, an explicit transaction that was preempted, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
 its locks would block again. Such a statement only validates its targets.
 
@@ -55,7 +55,7 @@ from cluster_core.errors import KotobaError, Outdated
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim
-from cluster_core.txn.claims.claimant import Claimant, Loss, WaitFailed
+from cluster_core.txn.claims.claimant import Acquisition, Claimant, Loss, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
 
@@ -113,7 +113,7 @@ class WriteLocks:
     def begin_statement(self, *, is_commit: bool = False) -> None:
         self.failures = 0
         self._may_skip = not is_commit and self._context.limits.lock_waits == "yield"
-        self._is_optimistic = self._may_skip and (self._is_optimistic or self.loss == "passed")
+        self._is_optimistic = self._may_skip and (self._is_optimistic or self.loss == "preempted")
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
@@ -159,7 +159,9 @@ class WriteLocks:
                 return True
             is_contended = self._claimant is not None or _has_searched(store)
             targets = (element for element in changes.touched.values() if not is_new(element))
-            if not (is_contended or any(_needs_lock(it, reader.timestamp) for it in targets)):
+            if not (
+                is_contended or any(_needs_lock(target, reader.timestamp) for target in targets)
+            ):
                 return True
         return await self._claim(store, await self._build(store, Extent.LOCKS), deadline)
 
@@ -195,7 +197,7 @@ class WriteLocks:
         reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))
         changes.has_read_locks = False
         claim = await builder.build(
-            Extent.READS if reserves else Extent.LOCKS, is_precaution=not must_reserve
+            Extent.READS if reserves else Extent.LOCKS, is_early_reservation=not must_reserve
         )
         missed = builder.missed_searches(claim) if may_reserve else []
         merged = [search for search in missed if _is_like_merge(search, store)]
@@ -234,7 +236,8 @@ class WriteLocks:
         claimant = self._begin()
         self._lease().is_needed = True
         claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
-        return await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
+        acquisition = await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
+        return acquisition is not Acquisition.STALE
 
     async def after_failure(self, store: SnapshotStore, deadline: float) -> None:
         """Claim what the next attempt needs, given that the one on ``store`` has failed."""
@@ -250,7 +253,7 @@ class WriteLocks:
         if self._precaution is not None:
             self._precaution.stop()
         if self._claimant is not None and self.failures > 1:
-            self._claimant.doubt()
+            self._claimant.resend_all()
         await self._claim(store, await self._build(store, extent), deadline, validates=False)
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
@@ -320,7 +323,8 @@ class WriteLocks:
         claimant = self._begin()
         try:
             with self._context.admission.waiting(self._activity):
-                return await claimant.acquire(claim, since, deadline) or not since
+                acquisition = await claimant.acquire(claim, since, deadline)
+                return acquisition is not Acquisition.STALE or not since
         except WaitFailed:
             if not self._may_skip:
                 raise
