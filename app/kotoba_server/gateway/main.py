@@ -32,6 +32,7 @@ from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access, database_of, identity_of
+from kotoba_server.gateway.access.audit import skip_audit
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
 from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
 from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
@@ -49,6 +50,7 @@ from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, NODE_PREF
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
+    BodyIncomplete,
     ClientGone,
     Draining,
     HttpResponse,
@@ -484,6 +486,8 @@ def _error_response(exception: Exception, scope: Scope) -> HttpResponse:
 
 
 async def _send_nothing(request: Request, exception: Exception) -> Response:
+    if isinstance(exception, BodyIncomplete):
+        skip_audit(request.scope)
     return _NoResponse()
 
 

@@ -55,6 +55,7 @@ from kotoba_server.settings import NodeSettings, option_of
 
 __all__ = [
     "ERRORS_BY_CODE",
+    "BodyIncomplete",
     "ClientGone",
     "Draining",
     "Forbidden",
@@ -157,6 +158,10 @@ class Draining(Unavailable):
 
 class ClientGone(Exception):
     """The client disconnected, so no response can be sent."""
+
+
+class BodyIncomplete(ClientGone):
+    """It did so before the end of its body, so nothing was executed."""
 
 
 class HttpResponse(NamedTuple):

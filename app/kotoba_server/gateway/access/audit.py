@@ -17,10 +17,15 @@ from kotoba_server.gateway.access.authentication import VISITOR, PasswordUncheck
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 
-__all__ = ["Auditor"]
+__all__ = ["Auditor", "skip_audit"]
 
 _LEADING_COMMENTS: Final = re.compile(r"\A(?:\s+|//[^\n]*|/\*.*?\*/)*+", re.DOTALL)
 """Redaction would take the whole command after a comment such as "set password"."""
+
+
+def skip_audit(scope: Scope) -> None:
+    """Leave no line for a request that has certainly had no effect."""
+    scope["state"].pop("awaits_audit", None)
 
 
 class Auditor:

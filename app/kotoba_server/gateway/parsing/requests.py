@@ -18,6 +18,7 @@ from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import TooLarge
 from kotoba_server.gateway.problems import (
+    BodyIncomplete,
     ClientGone,
     UnsupportedMediaType,
     invalid,
@@ -113,7 +114,7 @@ async def read_body(receive: Any, bytes_max: int, name: str | None = None) -> by
     """
     message = await receive()
     if message["type"] != "http.request":
-        raise ClientGone
+        raise BodyIncomplete
     body: bytes = message.get("body", b"")
     if message.get("more_body"):
         body = await _read_rest(receive, body, bytes_max)
@@ -128,7 +129,7 @@ async def _read_rest(receive: Any, first: bytes, bytes_max: int) -> bytes:
     while body.tell() <= bytes_max:
         message = await receive()
         if message["type"] != "http.request":
-            raise ClientGone
+            raise BodyIncomplete
         body.write(message.get("body", b""))
         if not message.get("more_body"):
             break
