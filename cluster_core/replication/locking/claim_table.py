@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from enum import IntEnum
 from itertools import chain, count, islice
 from operator import attrgetter
@@ -205,16 +205,18 @@ class ClaimTable:
         self._move(favoured, _Rank(Tier.DEADLOCK_WINNER, (next(self._promotions), 0)))
         self._grant_next()
 
-    def narrow(self, number: int, searches: list[PredicateRead]) -> None:
-        """Drop the reservation of an owner, held or queued, except for ``searches``."""
+    def narrow(
+        self, number: int, searches: list[PredicateRead], reads: Collection[bytes] = ()
+    ) -> None:
+        """Apply ``Claim.narrow`` to all that an owner holds or has queued."""
         if (holder := self.holders.get(number)) is None:
             return
         self._unindex(holder)
         for claim in (holder.kept, holder.granted):
-            claim.narrow(searches)
+            claim.narrow(searches, reads)
             self._index(holder, claim)
         if holder.wanted is not None:
-            holder.wanted.narrow(searches)
+            holder.wanted.narrow(searches, reads)
         self._grant_next()
 
     def release(self, number: int, commit: Timestamp = 0) -> None:

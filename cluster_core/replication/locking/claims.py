@@ -98,10 +98,10 @@ class Claim(msgspec.Struct, array_like=True):
             self.predicates = _merged(self.predicates, other.predicates)
             self.usage = union(self.usage, other.usage)
 
-    def narrow(self, searches: list[PredicateRead]) -> None:
-        """Drop the reservation, except for ``searches``."""
+    def narrow(self, searches: list[PredicateRead], reads: Collection[bytes] = ()) -> None:
+        """Drop the reservation, except for ``searches`` and the keys ``reads``."""
         self.predicates = searches if self.is_everywhere else []
-        self.reads, self.classes = {}, []
+        self.reads, self.classes = {key: None for key in reads if key in self.reads}, []
 
     def beyond(self, held: Claim) -> Claim:
         """Return what ``held`` lacks. It is empty if that is only some of the footprint."""

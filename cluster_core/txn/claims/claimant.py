@@ -189,12 +189,12 @@ class Claimant:
         self._claimants.reserving.discard(self.owner.number)
         self.claimed = Claim()
 
-    def narrow(self, searches: list[PredicateRead]) -> None:
-        """Give up the reservation, except for ``searches``. The locks stay."""
-        self.claimed.narrow(searches)
+    def narrow(self, searches: list[PredicateRead], reads: list[bytes]) -> None:
+        """Give up the reservation, except for ``searches`` and ``reads``. The locks stay."""
+        self.claimed.narrow(searches, reads)
         if not self.claimed.is_reservation:
             self._claimants.reserving.discard(self.owner.number)
-        self._requester.narrow(searches)
+        self._requester.narrow(searches, reads)
         self._must_resend |= self._is_acquiring  # the shares that it has yet to send are too wide
 
     def give_up(self) -> None:

@@ -102,6 +102,7 @@ class _Narrowing(msgspec.Struct, array_like=True, frozen=True):
 
     number: int
     searches: list[PredicateRead]
+    reads: list[bytes]
 
 
 class _Drain(Enum):
@@ -154,11 +155,13 @@ class ClaimLeader:
         else:
             self._router.rpc.notify(node, _DEMOTE, demotion)
 
-    def narrow(self, node: NodeId, number: int, searches: list[PredicateRead]) -> None:
+    def narrow(
+        self, node: NodeId, number: int, searches: list[PredicateRead], reads: list[bytes]
+    ) -> None:
         if node == self._router.node_id:
-            self._table.narrow(number, searches)
+            self._table.narrow(number, searches, reads)
         else:
-            self._router.rpc.notify(node, _NARROW, _Narrowing(number, searches))
+            self._router.rpc.notify(node, _NARROW, _Narrowing(number, searches, reads))
 
     def try_grant(self, request: ClaimRequest) -> bool:
         """Grant a claim if it need not wait. The caller checks for intents. Raises NoLeader."""
@@ -174,7 +177,7 @@ class ClaimLeader:
         self.demote(self._router.node_id, demotion)
 
     async def _serve_narrow(self, peer: NodeId, request: _Narrowing) -> None:
-        self._table.narrow(request.number, request.searches)
+        self._table.narrow(request.number, request.searches, request.reads)
 
     async def _serve_acquire(self, peer: NodeId, request: ClaimRequest) -> Grant:
         until, holder = in_ms(request.wait_ms), self._enter(request)

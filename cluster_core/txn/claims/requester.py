@@ -98,9 +98,9 @@ class Requester:
         for node in self.asked:
             self._leader.demote(node, demotion)
 
-    def narrow(self, searches: list[PredicateRead]) -> None:
+    def narrow(self, searches: list[PredicateRead], reads: list[bytes]) -> None:
         for node in self.asked:
-            self._leader.narrow(node, self._owner.number, searches)
+            self._leader.narrow(node, self._owner.number, searches, reads)
 
     def release(self, commit: Timestamp) -> None:
         for node in self.asked:

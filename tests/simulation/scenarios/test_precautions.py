@@ -8,9 +8,9 @@ from cluster_core.coordinator.statements.execution.precaution import LEASE_S
 from cluster_core.graph.requests.operations import CreateNode
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
-from tests.simulation.schedules.open_transactions import Session, prepared
+from tests.simulation.schedules.open_transactions import READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
-from tests.simulation.schedules.steps import execute
+from tests.simulation.schedules.steps import execute, update
 
 pytestmark = pytest.mark.simulation
 
@@ -27,12 +27,12 @@ async def with_users(world):
 
 
 @pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
-@pytest.mark.parametrize("update", [UPDATE, UNLABELLED])
-def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock(update, config):
+@pytest.mark.parametrize("statement", [UPDATE, UNLABELLED])
+def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock(statement, config):
     async def scenario(world):
         node, other, third = await with_users(world)
         holder = Session(node)
-        await holder.run(update, name="u1")
+        await holder.run(statement, name="u1")
         async with asyncio.timeout(SOON_S):
             await execute(other, CreateNode(("User",), {"name": "new"}))
         async with asyncio.timeout(0.3):
@@ -43,6 +43,21 @@ def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock
         assert await cypher(node, "MATCH (u:User) RETURN sum(u.n)") == [[3]]
 
     play(1, scenario, config=config)
+
+
+def test_a_read_by_key_stays_reserved():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        x = (await execute(other, CreateNode((), {"n": 0}))).digest
+        holder = Session(node)
+        await holder.run(READ, x=x)
+        await holder.run(UPDATE, name="u1")
+        await asyncio.wait_for(cypher(other, "CREATE (:User {name: 'new'})"), SOON_S)
+        written = await waiting(update(other, x, n=1), 1)
+        await holder.commit()
+        await written
+
+    play(1, scenario)
 
 
 def test_further_statements_do_not_prolong_a_precaution():

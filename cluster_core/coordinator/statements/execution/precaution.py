@@ -7,7 +7,8 @@ reservation is a mere *precaution*, with a lease: it lapses once the transaction
 ``LEASE_S`` for it, or ``LEASE_S`` after the response. A client that commits promptly is thus
 protected, and an idle one delays nobody for long.
 
-The locks stay, and so do the searches of ``MERGE``, which play the part of locks.
+The locks stay, and so do the searches of ``MERGE``, which play the part of locks. So do a few reads
+by key, since a write that meets one is no unrelated write.
 """
 
 from __future__ import annotations
@@ -17,12 +18,14 @@ from typing import Final
 from cluster_core.common.scheduling.cancellation import Timers
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.graph.evaluation.read_set import PredicateRead
-from cluster_core.replication.locking.claims import Claim
+from cluster_core.replication.locking.claims import Claim, Keys
 from cluster_core.txn.claims.claimant import Claimant
 
 __all__ = ["LEASE_S", "Precaution"]
 
 LEASE_S: Final = 0.5
+KEYS_MAX: Final = 32
+"""More listed keys are probably the candidates of a scan, and lapse with it."""
 
 
 class Precaution:
@@ -39,9 +42,9 @@ class Precaution:
         self._lasting = Claim()
         self._is_running = False
 
-    def keep(self, searches: list[PredicateRead]) -> None:
-        """Let ``searches`` outlast the lease."""
-        self._lasting.add(Claim(predicates=searches))
+    def keep(self, searches: list[PredicateRead], reads: Keys) -> None:
+        """Let ``searches`` outlast the lease, and ``reads`` too if they are few."""
+        self._lasting.add(Claim(predicates=searches, reads=reads if len(reads) <= KEYS_MAX else {}))
 
     def start(self) -> None:
         """Start the lease, unless it runs: further statements do not prolong it."""
@@ -57,4 +60,4 @@ class Precaution:
 
     def _lapse(self) -> None:
         self._is_running, self.has_lapsed = False, True
-        self._claimant.narrow(self._lasting.predicates)
+        self._claimant.narrow(self._lasting.predicates, list(self._lasting.reads))

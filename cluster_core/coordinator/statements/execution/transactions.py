@@ -235,11 +235,11 @@ class OpenTransaction:
             store = await self._restart(store)
         result = await self._run_once(statement, store)
         for _ in range(2 * ATTEMPTS_MAX):  # lost claims must not keep it from responding
-            is_locking = statement.program.access == "write" or store.changes.has_read_locks
+            has_read_locks = store.changes.has_read_locks
             if await self._claim(statement, store, result):
                 break
             if result.rest is not None or (renewed := await self._renewed(store)) is None:
-                if is_locking:
+                if has_read_locks or self._has_locks(statement, store):
                     self._note_stale_lock()
                 break
             store, result = renewed, await self._run_once(statement, renewed)
@@ -288,6 +288,11 @@ class OpenTransaction:
             return await self._restart(stale)
         except (ReplayDiffers, Overloaded):
             return None
+
+    def _has_locks(self, statement: Statement, store: SnapshotStore) -> bool:
+        """A client relies on its locks, but not on a reservation that it has not asked for."""
+        has_targets = bool(store.changes.superseded or store.changes.locked)
+        return statement.program.access == "write" and (has_targets or self._locks.has_locks)
 
     def _note_stale_lock(self) -> None:
         shadow = self._new_store()

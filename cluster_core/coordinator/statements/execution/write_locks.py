@@ -105,6 +105,10 @@ class WriteLocks:
         return 0 if self._claimant is None else self._activity.number
 
     @property
+    def has_locks(self) -> bool:
+        return self._claimant is not None and bool(self._claimant.claimed.locks)
+
+    @property
     def loss(self) -> Loss | None:
         return None if self._claimant is None else self._claimant.loss
 
@@ -209,7 +213,7 @@ class WriteLocks:
             return await self._claim(store, claim, deadline)
         lease = self._lease()
         lease.is_needed |= is_needed
-        lease.keep(merged)
+        lease.keep(merged, claim.reads)
         is_first_request = not (has_reserved or must_reserve or merged)
         if is_first_request or is_needed:
             lease.start()
