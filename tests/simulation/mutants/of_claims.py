@@ -7,8 +7,9 @@ from math import inf
 from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.execution import transactions, write_locks, write_sets
+from cluster_core.coordinator.statements.execution import write_locks, write_sets
 from cluster_core.coordinator.statements.execution.claim_builder import Extent
+from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.binder import bound_tree
@@ -74,14 +75,14 @@ def compares_only_the_newest_version(patch):
 
 def refreshes_by_names(patch):
     """A transaction keeps whole records on a later snapshot if their used parts are current."""
-    read_set_of = transactions._read_set_of
+    read_set_of = serializable._read_set_of
 
     def by_names(store):
         return [
             (group, replace(reads, usage=store.node_usage)) for group, reads in read_set_of(store)
         ]
 
-    patch.setattr(transactions, "_read_set_of", by_names)
+    patch.setattr(serializable, "_read_set_of", by_names)
 
 
 def sends_live_ends_to_older_servers(patch):

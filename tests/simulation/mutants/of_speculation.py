@@ -4,8 +4,8 @@ from typing import Any
 
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution import retry
+from cluster_core.coordinator.statements.execution.isolation.serializable import Serializable
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
-from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
@@ -95,12 +95,11 @@ def continues_on_the_closed_snapshot(patch):
 def refreshes_unvalidated(patch):
     """A transaction moves to a strong snapshot, and keeps its earlier reads unchecked."""
 
-    async def refresh(self, store, speculated):
+    async def refresh(self, speculated):
         self._speculated = None
-        await store.snapshot_reader.refresh()
-        return store
+        await self.store.snapshot_reader.refresh()
 
-    patch.setattr(OpenTransaction, "_refresh", refresh)
+    patch.setattr(Serializable, "_refresh", refresh)
 
 
 def validates_no_unique_keys(patch):

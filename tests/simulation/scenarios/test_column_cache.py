@@ -338,7 +338,7 @@ def test_the_statements_of_a_transaction_share_one_read_log():
             for _ in range(5):
                 await opened.run("MATCH (v) RETURN sum(v.n)")
             assert cluster.node.column_metrics.hits == 5
-            assert len(opened._store.snapshot_reader.read_tracker._deferred) == 1
+            assert len(opened._isolation.store.snapshot_reader.read_tracker._deferred) == 1
 
         await world.nodes[0].ask(transaction)
 

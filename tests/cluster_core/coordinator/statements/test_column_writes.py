@@ -141,7 +141,7 @@ def by_partition(item):
 async def outcome(node, statements, *, by_columns):
     """Return a transaction's results, its write sets and its read set."""
     results, transaction = [], node.begin_cypher(eager_constraints=True)
-    context, store = transaction._context, transaction._store
+    context, store = transaction._context, transaction._isolation.store
     store._origin = lambda: cid_assignment.Origin(bytes(16), 0, {})
     try:
         with path(by_columns=by_columns):

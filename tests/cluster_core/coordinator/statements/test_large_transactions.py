@@ -72,7 +72,7 @@ async def test_deleting_hubs_in_chunks_equals_deleting_their_edges_one_by_one(se
             await cluster.execute_cypher(linking, {"e": edges})
             transaction = cluster.begin_cypher()
             results = [await transaction.run(step) for step in steps]
-            assert bool(transaction._store.changes.deleted_hubs) == (limits is LOW)
+            assert bool(transaction._isolation.store.changes.deleted_hubs) == (limits is LOW)
             await transaction.commit()
             results += [await cluster.execute_cypher(read) for read in reads]
             return [(result.rows, result.effects) for result in results]

@@ -115,7 +115,7 @@ async def test_a_transaction_knows_its_own_names_and_reads_no_more(cluster):
     await transaction.run("CREATE (:Buoy)")
     assert not (await transaction.run("MATCH (b:Buoy) RETURN b")).notifications
     await cluster.execute_cypher("CREATE (:Port {flag: 'blue'})")
-    transaction._history.drop()  # without a replay, any conflict fails the commit
+    transaction._isolation._history.drop()  # without a replay, any conflict fails the commit
     await transaction.commit()
 
 

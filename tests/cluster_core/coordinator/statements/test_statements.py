@@ -74,8 +74,8 @@ async def test_an_update_by_unique_key_involves_one_partition(cluster: KotobaClu
     for name in range(1, 13):
         transaction = cluster.begin_cypher()
         await transaction.run("MATCH (p:P {name: $name}) SET p.seen = true", {"name": name})
-        tracker = transaction._store.snapshot_reader.read_tracker
-        (node,) = transaction._store.changes.touched.values()
+        tracker = transaction._isolation.store.snapshot_reader.read_tracker
+        (node,) = transaction._isolation.store.changes.touched.values()
         assert [home for home, _ in tracker.read_set(0)] == [partition_of(node.id, 3)]
         transaction.rollback()
 

@@ -9,7 +9,8 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.statements.execution import retry, transactions, write_sets
+from cluster_core.coordinator.statements.execution import retry, write_sets
+from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.store import Search
@@ -334,7 +335,7 @@ async def test_a_batch_commits_when_a_leader_has_other_indexes(
     statement = "MATCH (a:A) SET a.v = 1" + " WITH a MATCH (a)-[t]->() DELETE t" * deletes
     async with single_node(CONFIG) as cluster:
         await cluster.execute_cypher(LINKED, {"count": 20})
-        for module in (retry, transactions):
+        for module in (retry, serializable):
             monkeypatch.setattr(module, "commit_item", assuming_an_index)
         if is_explicit:
             transaction = cluster.begin_cypher()
