@@ -155,7 +155,7 @@ class SnapshotReader:
         memory: MemoryBudget | None = None,
     ) -> None:
         self._memory = memory
-        self.read_tracker: Final = ReadTracker(reads.partitions) if track_reads else None
+        self.read_tracker = ReadTracker(reads.partitions) if track_reads else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
         self.is_lasting = lasting
@@ -209,6 +209,18 @@ class SnapshotReader:
         """Move to a new snapshot. The caller must then validate all earlier reads."""
         self.oldest, self.snapshot, self._gather = max(self.oldest, self.timestamp), None, None
         await self._reading()
+
+    def advance(self, oldest: Timestamp) -> None:
+        """Take a new snapshot at the next read, not below ``oldest``, and forget all reads."""
+        self.oldest = max(self.oldest, self.timestamp, oldest)
+        self.snapshot, self._gather, self._has_asked = None, None, False
+        self._unused_at.clear()
+        self.track_anew()
+
+    def track_anew(self) -> ReadTracker:
+        """Begin an empty read set. The earlier tracker keeps what it has."""
+        self.read_tracker, self._read_log = ReadTracker(self._reads.partitions), None
+        return self.read_tracker
 
     def prolong(self, deadline: float) -> None:
         """Give the current statement, and its open scans, a new deadline and scan budget."""

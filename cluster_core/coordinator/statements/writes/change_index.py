@@ -85,6 +85,10 @@ class ChangeIndexes:
         for index in self._indexes.values():
             index.stale |= elements  # its update skips those of the other kind
 
+    def clear(self) -> None:
+        """Have all indexes built again, because elements have left ``touched``."""
+        self._indexes.clear()
+
     async def by_label(self, kind: type[Element]) -> Lookup:
         """Return a lookup by label or type, in which None finds all elements of the kind."""
         return await self._lookup(kind, None)

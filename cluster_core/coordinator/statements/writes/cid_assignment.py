@@ -115,6 +115,12 @@ class CidAssigner:
         self._unnumbered.clear()
         return self._by_integer_id
 
+    def keep_first(self, count: int) -> None:
+        """Take back all but the first ``count`` CIDs, because their statement is undone."""
+        while len(self.named) > count:
+            del self._first[self.named.popitem()[1].id]
+        self._by_integer_id, self._unnumbered = {}, list(self.named.values())
+
     def digest_of(self, element: Element) -> Digest:
         """Raises NotLoaded if the element, or an endpoint of a new relationship, is not loaded."""
         return (element.record or self._basis(element)).digest

@@ -6,7 +6,7 @@ statement keeps one object per entity, so that every reference sees its changes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import chain, filterfalse
 from typing import Final, Literal, cast
 
@@ -108,6 +108,10 @@ class Elements:
         """The CIDs of nodes that need not have a record, by id."""
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
+        self._settled = 0, 0
+        """The numbers of nodes and of relationships that the last :meth:`forget` has left."""
+        self._ends: dict[EntityId, Node] = {}
+        """The unchanged ones among those nodes, which changed relationships refer to."""
         self._weight = 0
         self._weighing = TimeSlice(_WEIGHT_PER_TURN)
         account.owns(self._nodes.values(), self._relationships.values())
@@ -154,6 +158,65 @@ class Elements:
         if unknown := list(filterfalse(self._nodes.__contains__, found)):
             self.keep_all(list(map(Node, unknown)), unknown, 0)
         return list(map(self._nodes.get, ids))  # type: ignore[arg-type]
+
+    async def forget(self, touched: Mapping[bytes, Element]) -> None:
+        """Drop what was read from the snapshot, which is about to be replaced.
+
+        The ``touched`` elements stay as they are. The other ends of touched relationships stay too,
+        but unloaded. The work is that of the last statement, and a glance at each such end.
+        """
+        time_slice, ends = TimeSlice(CHUNK), self._ends
+        node_count, relationship_count = self._settled
+        kept: list[Relationship] = []
+        while len(self._relationships) > relationship_count:
+            identity, relationship = self._relationships.popitem()
+            if identity in touched:
+                kept.append(relationship)
+                ends[relationship.source.id] = relationship.source
+                ends[relationship.target.id] = relationship.target
+            else:
+                self._unweigh(relationship)
+            await time_slice.spend(1)
+        self._relationships.update((identity_of(link), link) for link in reversed(kept))
+        kept_nodes: list[Node] = []
+        while len(self._nodes) > node_count:
+            name, node = self._nodes.popitem()
+            if name in touched or name in ends:
+                kept_nodes.append(node)
+            else:
+                self._unweigh(node)
+                self.digests.pop(name, None)
+            await time_slice.spend(1)
+        self._nodes.update((node.id, node) for node in reversed(kept_nodes))
+        loaded = [node for node in ends.values() if node.properties is not None or node.deleted]
+        async for nodes in in_slices(loaded, CHUNK):
+            for node in nodes:
+                if node.id in touched:
+                    del ends[node.id]
+                else:
+                    self._unload(node)
+        self._settled = len(self._nodes), len(self._relationships)
+
+    def _unweigh(self, element: Element) -> None:
+        self.weigh(-1)
+        if element.properties:
+            self.weigh_properties(element.properties, -1)
+
+    def _unload(self, node: Node) -> None:
+        if node.record is not None:
+            self.digests[node.id] = node.record.digest
+            self.weigh_properties(node.record.properties, -1)
+        node.record = node.labels = node.properties = None
+        node.deleted = False
+
+    @property
+    def memory(self) -> tuple[int, int]:
+        """Its weight and the bytes of its account, to be set again when a statement is undone."""
+        return self._weight, self.account.used_bytes
+
+    @memory.setter
+    def memory(self, earlier: tuple[int, int]) -> None:
+        self._weight, self.account.used_bytes = earlier
 
     def weigh(self, weight: int) -> None:
         """Account for more retained memory. Raises TooLarge or Overloaded."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import chain, compress, count, filterfalse, repeat
+from itertools import chain, compress, count, filterfalse, islice, repeat
 from operator import add, attrgetter
 from struct import Struct
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduling.time_slice import TimeSlice, in_chunks
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
 from cluster_core.coordinator.statements.writes.counters import Counters
@@ -93,6 +93,18 @@ def _require_stored(element: Element) -> None:
         raise argument_error("a virtual node or relationship cannot be changed or connected")
 
 
+class _Savepoint(NamedTuple):
+    """The state of a write buffer between statements. Its dictionaries only grow at their ends."""
+
+    touched: int
+    detached: int
+    superseded: int
+    locked: int
+    deleted_hubs: frozenset[EntityId]
+    earlier_states: dict[bytes, _State | None]
+    """Filled by the next statement, for each element that it changes."""
+
+
 class WriteBuffer:
     """The uncommitted changes of one transaction. Without ``allowed`` it rejects every change."""
 
@@ -128,6 +140,7 @@ class WriteBuffer:
         """The state of each element before the current statement changed it, or None if it is
         new.
         """
+        self._savepoint: _Savepoint | None = None
         self.operations = Effects()
         """The operations of the current statement."""
         self.last_count = 0
@@ -505,7 +518,48 @@ class WriteBuffer:
                     if time_slice.is_used_up:
                         await time_slice.yield_now()
         counters.operations.add(self.operations)
+        if self._savepoint is not None:
+            assert not self._savepoint.earlier_states, "a savepoint covers one statement"
+            self._savepoint = self._savepoint._replace(earlier_states=self._before)
         self.last_count, self._before, self.operations = len(self._before), {}, Effects()
+
+    # Undoing a statement.
+
+    def set_savepoint(self) -> None:
+        sizes = len(self.touched), len(self.detached), len(self.superseded), len(self.locked)
+        self._savepoint = _Savepoint(*sizes, frozenset(self.deleted_hubs), {})
+
+    def since_savepoint(self) -> list[Element]:
+        """Return the elements that the finished statement has changed or locked."""
+        savepoint = self._savepoint
+        assert savepoint is not None
+        locked = islice(reversed(self.locked.values()), len(self.locked) - savepoint.locked)
+        return [*map(self.touched.__getitem__, savepoint.earlier_states), *locked]
+
+    async def undo_statement(self) -> None:
+        """Return to the savepoint. What the finished statement has created counts as deleted."""
+        savepoint = self._savepoint
+        assert savepoint is not None
+        async for states in in_slices(savepoint.earlier_states.items(), CHUNK):
+            for identity, state in states:
+                element = self.touched[identity]
+                element.deleted = state is None
+                self._gone.discard(identity)
+                if state is not None and element.properties is not None:
+                    element.properties = state[1]
+                    if isinstance(element, Node):
+                        element.labels = state[0]
+        for grown, size in (
+            (self.touched, savepoint.touched),
+            (self.detached, savepoint.detached),
+            (self.superseded, savepoint.superseded),
+            (self.locked, savepoint.locked),
+        ):
+            for _ in range(len(grown) - size):
+                grown.popitem()
+        self.deleted_hubs.intersection_update(savepoint.deleted_hubs)
+        self.has_read_locks = False
+        self.indexes.clear()
 
 
 def _without_nulls(maps: PlainMaps) -> PlainMaps:

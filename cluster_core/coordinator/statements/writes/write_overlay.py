@@ -109,6 +109,16 @@ class WriteOverlay:
         self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
         self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
+        self._cached_weight = 0
+
+    def forget(self) -> None:
+        """Drop all that is cached of the snapshot, which is about to be replaced."""
+        self._scanned, self._sought, self._owners, self._paired = {}, {}, {}, {}
+        self._weigh_cached(-self._cached_weight)
+
+    def _weigh_cached(self, weight: int) -> None:
+        self._cached_weight += weight
+        self._elements.weigh(weight)
 
     @property
     def _caches(self) -> bool:
@@ -282,7 +292,7 @@ class WriteOverlay:
             missing |= {key: it for key, it in zip(more, some, strict=True) if key not in known}
         missing.pop(None, None)
         if missing and self._caches:
-            self._elements.weigh(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
+            self._weigh_cached(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
         # Compute each key once: a thousand rows may match the same million nodes.
@@ -304,7 +314,7 @@ class WriteOverlay:
         keyed = [columns[names.index(name)] for name in index.unique]
         known_before = len(self._owners)
         digests = await self._snapshot_reader.owner_digests(index, keyed, self._owners)
-        self._elements.weigh(len(self._owners) - known_before)
+        self._weigh_cached(len(self._owners) - known_before)
         nodes = self._elements.of_digests(digests)
         is_whole = len(labels) == 1 and len(names) == len(keyed)
         if is_whole and not self._changes.touched:
@@ -444,7 +454,7 @@ class WriteOverlay:
             if len(pair[0]) == ID_BYTES == len(pair[1]) and pair not in known
         }
         if self._caches:
-            self._elements.weigh(len(missing))
+            self._weigh_cached(len(missing))
         if missing:
             found = await (
                 self._of_any_type(missing) if types is None else self._of_types(missing, types)

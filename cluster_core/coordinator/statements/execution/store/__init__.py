@@ -1,6 +1,6 @@
 """The ``cypher.store.Store`` of one transaction: a snapshot reader plus a write buffer.
 
-Each of its six protocols has a module.
+Each of its six protocols has a module, and so has what read committed adds.
 """
 
 from cluster_core.coordinator.statements.execution.store.base import InnerTransaction

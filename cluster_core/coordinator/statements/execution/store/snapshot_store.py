@@ -8,7 +8,7 @@ from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.coordinator.statements.execution.store.batching import StoreBatching
 from cluster_core.coordinator.statements.execution.store.schema import StoreSchema
 from cluster_core.coordinator.statements.execution.store.services import StoreServices
-from cluster_core.coordinator.statements.execution.store.writes import StoreWrites
+from cluster_core.coordinator.statements.execution.store.statement_snapshots import StoreSnapshots
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX
 from cluster_core.coordinator.statements.results import (
     are_scalars,
@@ -25,7 +25,7 @@ from cluster_core.graph.model.work import properties_work
 __all__ = ["SnapshotStore"]
 
 
-class SnapshotStore(StoreSchema, StoreWrites, StoreBatching, StoreServices):
+class SnapshotStore(StoreSchema, StoreSnapshots, StoreBatching, StoreServices):
     """The graph as one transaction sees it. It is writable if its reader tracks reads."""
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:

@@ -90,7 +90,8 @@ class StoreWrites(StoreReads):
             self._context.indexes,
             self.changes.changed(),
         )
-        if self._checks is None:
+        if self._checks is None:  # also after a statement was undone
+            changed = [element for element in self.changes.touched.values() if not element.deleted]
             self._checks = (
                 UniquenessCheck(reader, self.changes, self.digest_of),
                 self.edge_uniqueness(),
