@@ -392,6 +392,8 @@ class Outdated(RequestError):
     """The read set is too much to validate in one turn. It may pass if it is coarser, or locked."""
     has_other_indexes = _Signal("other_indexes")
     """The leader maintains other indexes than the write set assumes."""
+    has_lost_lock = _Signal("lost_lock")
+    """The transaction relies on a lock that its leader has not held for it throughout."""
 
 
 class RefusedBefore(RequestError):

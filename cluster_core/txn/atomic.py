@@ -43,7 +43,12 @@ from cluster_core.replication.waiters import concurrently
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.claims.claimant import Claimant, Claimants
-from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
+from cluster_core.txn.claims.write_check import (
+    is_blocked,
+    needed_claim,
+    require_locks,
+    require_unclaimed,
+)
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.key_owners import KeyOwners
@@ -329,6 +334,8 @@ class AtomicExecutor:
         """Commit a single-partition transaction as one log entry."""
         own = [part for _, _, part in parts]
         if (read_set := read_set_among(own)) is not None:
+            if read_set.locks:
+                require_locks(replica.scope.claims, read_set, item.owner)
             validate_read_set(evaluation, read_set, self._limits)
             wait_or_die_for(conflicting_writer(evaluation, read_set))
         if evaluation.locks:

@@ -98,7 +98,9 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         """Set ``predicates`` if there are any, and omit the read sets that hold nothing else."""
         if not (self.read_set and (first := self.read_set[0][1]).sieves):
             return self
-        listed = [pair for pair in self.read_set if pair[1].entries or pair[1].lists]
+        listed = [
+            pair for pair in self.read_set if pair[1].entries or pair[1].lists or pair[1].locks
+        ]
         predicates = ReadSet(first.since, [], [], first.sieves, first.usage)
         return msgspec.structs.replace(self, read_set=listed, predicates=predicates)
 

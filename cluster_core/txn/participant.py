@@ -63,7 +63,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
-from cluster_core.txn.claims.write_check import require_unclaimed
+from cluster_core.txn.claims.write_check import require_locks, require_unclaimed
 from cluster_core.txn.read_validation import (
     blocking_reader,
     conflicting_reader,
@@ -202,6 +202,8 @@ def make_intent(
     detach = b"" if bundle else _detached(parts)
     owner, in_segments = transaction_of(transaction), is_segment(transaction)
     if read_set is not None:
+        if read_set.locks:
+            require_locks(claims, read_set, claimant)
         if in_segments:
             validate_entries(evaluation, read_set)
         else:

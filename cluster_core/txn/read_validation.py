@@ -45,6 +45,7 @@ from cluster_core.storage import keys
 
 __all__ = [
     "blocking_reader",
+    "committing_holder",
     "conflicting_reader",
     "conflicting_writer",
     "read_set_among",
@@ -301,6 +302,16 @@ def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | No
         return matcher.has_any_key(intent.writes, evaluation.record)
 
     return _oldest(filter(conflicts, intents))
+
+
+def committing_holder(evaluation: Evaluation, locks: Sequence[bytes]) -> Intent | None:
+    """Return an undecided intent that stands for one of ``locks`` (``claims/write_check.py``)."""
+    wanted = frozenset(locks if evaluation.held else ())
+    return _oldest(
+        intent
+        for intent, matcher in evaluation.held.values()
+        if not wanted.isdisjoint(matcher.read_set.locks)
+    )
 
 
 def conflicting_reader(

@@ -43,7 +43,9 @@ def needs_segments(item: TransactionItem, limits: LimitConfig) -> bool:
     for partition, write_set in item.write_sets:
         work[partition] += write_set.weight
     for partition, read_set in item.read_set:
-        work[partition] += (len(read_set.entries) + len(read_set.lists)) // READS_PER_PART
+        work[partition] += (
+            sum(map(len, (read_set.entries, read_set.lists, read_set.locks))) // READS_PER_PART
+        )
     bytes_max = min(
         TOTAL_BYTE_SEGMENTS_MAX * limits.segment_bytes_max, limits.transaction_bytes_max
     )
@@ -74,13 +76,15 @@ def _segment_parts(share: int, limits: LimitConfig) -> int:
 
 
 def _cut(read_set: ReadSet, limits: LimitConfig) -> Iterator[ReadSet]:
-    entries, lists = read_set.entries, read_set.lists
-    reads = max(len(entries), len(lists), 1)
+    entries, lists, locks = read_set.entries, read_set.lists, read_set.locks
+    reads = max(len(entries), len(lists), len(locks), 1)
     size = READS_PER_PART * _segment_parts(reads // READS_PER_PART, limits)
     for at in range(0, reads, size):
-        piece = ReadSet(read_set.since, [], [], [] if at else read_set.sieves, read_set.usage)
+        sieves = [] if at else read_set.sieves
+        piece = ReadSet(read_set.since, [], [], sieves, read_set.usage, [], read_set.needs_claims)
         piece.entries.extend(entries[at : at + size])  # the constructor would validate each key
         piece.lists.extend(lists[at : at + size])
+        piece.locks.extend(locks[at : at + size])
         yield piece
 
 

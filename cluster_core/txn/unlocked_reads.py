@@ -6,6 +6,7 @@ log entries in each, so it is taken only where it is free or needed:
 - The home, and every partition with another part, logs an intent anyway.
 - A lookup by a unique key rests on its index. A dropped index is enforced until the intents of such
   lookups are decided (``catalog/schema/index_progress.py``), and a round leaves none.
+- The intent stands for the locks of ``ReadSet.locks`` (``claims/write_check.py``).
 - Listed keys are locked if the round has no room for them.
 
 A transaction locks all its reads if it is large, or if a server would examine more adjacency
@@ -51,7 +52,9 @@ class UnlockedReads:
             return ReadSplit(item.read_set, [])
         listed = dict(item.read_set)
         locked = {item.partition, *written}
-        locked.update(partition for partition, reads in item.read_set if reads.has_unique_key)
+        locked.update(
+            partition for partition, reads in item.read_set if reads.locks or reads.has_unique_key
+        )
         size = _listed_bytes(pair for pair in item.read_set if pair[0] not in locked)
         if self._listed_bytes + size > LISTED_BYTES_MAX:
             locked.update(listed)

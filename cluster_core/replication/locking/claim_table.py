@@ -29,6 +29,7 @@ import msgspec
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSetMatcher
 from cluster_core.replication.locking.claims import Claim, Writes, covering_keys, group_of_key
+from cluster_core.storage import keys
 
 __all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder", "Tier"]
 
@@ -45,6 +46,8 @@ class ClaimOwner(msgspec.Struct, array_like=True, frozen=True):
     number: int
     server: NodeId
     began: Timestamp
+    relies_on_locks: bool = False
+    """True under read committed, where a lock takes the place of validating what it protects."""
 
     @property
     def age(self) -> tuple[int, int]:
@@ -159,6 +162,33 @@ class ClaimTable:
             return True
         others = (holder for holder in self._reserving if holder is not own)
         return any(holder.reserves(writes, before, detaches=detaches) for holder in others)
+
+    def has_held(self, owner: int, locks: Iterable[bytes]) -> bool:
+        """Return True if ``owner`` has ``locks``, and no change of leader has interrupted them."""
+        holder = self.holders.get(owner)
+        if holder is None or holder.is_broken:
+            return False
+        return all(self._locked.get(key) is holder for key in locks)
+
+    def relied_on(self, locks: Iterable[bytes], owner: int) -> list[bytes]:
+        """Return those of ``locks`` that another than ``owner`` holds, and relies on."""
+        held = ((key, self._locked.get(key)) for key in locks)
+        return [key for key, holder in held if holder and _relies(holder, besides=owner)]
+
+    def lists_being_extended(self, writes: Writes, owner: int) -> list[bytes]:
+        """Return the adjacency lists of the vertices that ``writes`` delete, if a transaction that
+        relies on its locks is adding to them."""
+        lists = (
+            prefix(group_of_key(key), keys.entity_id(key))
+            for key, value in (writes if self._writing else ())
+            if not value and keys.is_entity(key)
+            for prefix in (keys.out_prefix, keys.in_prefix)
+        )
+        return [
+            key
+            for key in lists
+            if any(_relies(holder, besides=owner) for holder in self._writing.get(key, ()))
+        ]
 
     def last_commit(self, locks: Iterable[bytes]) -> Timestamp:
         """Return the timestamp of the latest known commit that held one of ``locks``, or 0."""
@@ -327,6 +357,10 @@ class ClaimTable:
                 del self._writing[key]
         holder.forget_matchers()
         holder.wake()
+
+
+def _relies(holder: Holder, *, besides: int) -> bool:
+    return holder.owner.relies_on_locks and holder.owner.number != besides
 
 
 def _locks_of(holder: Holder) -> Iterator[bytes]:

@@ -2,6 +2,7 @@
 
 Claims give progress, and validation gives safety (``read_validation.py``). Dropping any claim at
 any moment preserves strict serializability, so claims are not replicated, and need no quorum.
+Read committed does rely on its locks, and so proves at its commit that it has not lost them.
 
 - ``replication/locking/claims.py`` defines a claim, and ``claim_table.py`` there grants it.
 - ``leader.py`` serves the requests for a server's table.

@@ -59,7 +59,7 @@ MARGIN_S: Final = 0.2
 """A wait ends this long before its deadline, or a tenth of its time, so that the error which names
 the cause reaches the client's server in time."""
 
-Loss = Literal["preempted", "deadlock"]
+Loss = Literal["preempted", "deadlock", "failover"]
 
 
 class Acquisition(Enum):
@@ -100,10 +100,10 @@ class Claimants:
         router.rpc.serve(PROBE, self._serve_probe)
         router.rpc.serve(REVOKED, self._serve_revoked)
 
-    def begin(self, number: int | None = None) -> Claimant:
+    def begin(self, number: int | None = None, *, relies_on_locks: bool = False) -> Claimant:
         """Register a transaction until :meth:`Claimant.end`. ``number`` is cluster-wide."""
         number = next(self._numbers) if number is None else number
-        owner = ClaimOwner(number, self.router.node_id, self._clock.latest)
+        owner = ClaimOwner(number, self.router.node_id, self._clock.latest, relies_on_locks)
         claimant = self.running[number] = Claimant(self, owner)
         return claimant
 

@@ -24,16 +24,21 @@ from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, Outdated
-from cluster_core.graph.evaluation.read_set import PredicateRead
+from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner, Holder
 from cluster_core.replication.locking.claims import KEYS_PER_READ_SET, Claim
+from cluster_core.replication.locking.intents import Intent
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.claims.probes import probe
-from cluster_core.txn.read_validation import conflicting_writer, validate_read_set
+from cluster_core.txn.read_validation import (
+    committing_holder,
+    conflicting_writer,
+    validate_read_set,
+)
 
 __all__ = ["ACQUIRE", "REVOKED", "ClaimLeader", "ClaimRequest", "Demotion", "Grant"]
 
@@ -233,7 +238,7 @@ class ClaimLeader:
             await time_slice.yield_if_used_up()
             time_slice.work += len(read_set.entries) + len(read_set.lists)
             _, evaluation = self._router.leading(group)
-            while evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
+            while intent := _obstacle(evaluation, read_set, holder.owner):
                 if not await _wait(evaluation.locks.released(intent.locks[0][0]), until):
                     return _Drain.UNFINISHED
                 _, evaluation = self._router.leading(group)
@@ -267,6 +272,13 @@ class ClaimLeader:
                         await self._revoke(number)
         finally:
             self._sweeping = None
+
+
+def _obstacle(evaluation: Evaluation, claimed: ReadSet, owner: ClaimOwner) -> Intent | None:
+    """Return an intent that was prepared before a grant, and that the grant must wait out."""
+    if owner.relies_on_locks and (intent := committing_holder(evaluation, claimed.entries)):
+        return intent
+    return conflicting_writer(evaluation, claimed) if evaluation.is_writing else None
 
 
 async def _wait(future: asyncio.Future[None], until: float) -> bool:

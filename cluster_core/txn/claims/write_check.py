@@ -1,4 +1,15 @@
-"""Write check: refuses the writes that meet the claim of another transaction."""
+"""Write check: refuses the writes that meet the claim of another transaction.
+
+A transaction may also lock a node without changing it, to protect other data. A read committed
+transaction relies on such a lock, since it does not validate that data. But a lock is only in its
+leader's memory, and two transactions may each believe that they hold it. So a commit lists its
+locks in its read set, and their partitions take part in it:
+
+1. A read committed transaction prepares only if it has held its locks throughout.
+2. Any other prepares only if no read committed transaction holds one of them.
+3. From then on the intent stands for the lock, and outlasts its leader. A read committed
+   transaction that is granted the lock waits until that intent is decided (``leader.py``).
+"""
 
 from __future__ import annotations
 
@@ -8,13 +19,14 @@ import msgspec
 
 from cluster_core.common.types import EntityId
 from cluster_core.errors import KotobaError, Outdated
+from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.records import EDGE
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.replication.locking.claims import Claim, Image, Writes, claim_of_writes
 from cluster_core.storage import keys
 
-__all__ = ["is_blocked", "needed_claim", "require_unclaimed"]
+__all__ = ["is_blocked", "lost_lock", "needed_claim", "require_locks", "require_unclaimed"]
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Claim).decode
@@ -27,7 +39,11 @@ def require_unclaimed(
 
     The writer also deletes all edges of the vertex ``detach``, without listing them.
     """
-    if claims.holders and claims.blocks(writes, evaluation.record, owner, detaches=bool(detach)):
+    if not claims.holders:
+        return
+    if lists := claims.lists_being_extended(writes, owner):
+        raise _blocked(Claim(locks=dict.fromkeys(lists)))
+    if claims.blocks(writes, evaluation.record, owner, detaches=bool(detach)):
         claim = claim_of_writes(writes, evaluation.record)
         if detach:
             claim.add(
@@ -35,7 +51,26 @@ def require_unclaimed(
                     images=[Image(EDGE)], writes={keys.out_prefix(evaluation.group, detach): None}
                 )
             )
-        raise Outdated("another transaction has locked this data", claim=_encode(claim))
+        raise _blocked(claim)
+
+
+def require_locks(claims: ClaimTable, read_set: ReadSet, owner: int) -> None:
+    """Raise Outdated unless the locks of ``read_set`` allow ``owner`` to prepare."""
+    if not read_set.needs_claims:
+        if taken := claims.relied_on(read_set.locks, owner):
+            raise _blocked(Claim(locks=dict.fromkeys(taken)))
+    elif not claims.has_held(owner, read_set.locks):
+        raise lost_lock()
+
+
+def lost_lock() -> Outdated:
+    error = Outdated("the transaction has lost a lock")
+    error.has_lost_lock = True
+    return error
+
+
+def _blocked(needed: Claim) -> Outdated:
+    return Outdated("another transaction has locked this data", claim=_encode(needed))
 
 
 def is_blocked(outcome: object) -> bool:
