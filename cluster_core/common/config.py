@@ -246,6 +246,12 @@ class LimitConfig:
     """The policy for a write that meets a lock. With yield, it passes a holder that has been idle
     for 5 s, and any holder after half of its own timeout. With hold, it waits until its timeout and
     then fails, as in Neo4j."""
+    isolation: Literal["serializable", "read-committed"] = _setting(
+        "serializable", Subject.TIMEOUTS
+    )
+    """The isolation level of explicit write transactions that do not choose one. Under
+    read-committed, as in Neo4j, each statement sees a new snapshot, and programs need no
+    retries."""
     body_bytes_max: int = _setting(16 << 20, Subject.REQUESTS, ge=1_024)
     """Maximum size of a request body, other than Cypher."""
     cypher_body_bytes_max: int = _setting(0, Subject.REQUESTS, ge=1_024)

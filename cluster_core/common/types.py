@@ -67,6 +67,7 @@ and an edge within the partition of its source.
 Name = Annotated[bytes, Meta(max_length=32)]
 """A digest or an id. A lookup by full digest never returns another entity with the same id."""
 
+IsolationLevel = Literal["serializable", "read-committed"]
 Consistency = Literal["strong", "read_your_writes", "eventual"]
 
 META_GROUP: Final = 0

@@ -257,7 +257,9 @@ class _QueryProgram:
         starts_with_only_write = self._query.writes and self._starts_with_only_write()
         self.node_usage = node_usage(self._query, self._info)
         self.traits = Traits(
-            bool(self._info.graphs or self._info.procedures), self._info.summarizes
+            bool(self._info.graphs or self._info.procedures),
+            self._info.summarizes,
+            self._info.merges,
         )
         self._rewrite(Assumptions())
         self._syntax = None if self._folder is None else query

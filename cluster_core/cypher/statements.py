@@ -87,6 +87,8 @@ class Traits(NamedTuple):
     """It has a pattern or a procedure."""
     summarizes: bool = False
     """It aggregates or ranks rows before it writes, so any new match may change its result."""
+    merges: bool = False
+    """It has ``MERGE``, or a procedure that writes and so may merge."""
 
 
 class Program(Protocol):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, get_args
 
 from cluster_core.catalog.databases import not_found
 from cluster_core.common.reports.activity import (
@@ -19,9 +19,11 @@ from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import (
     META_GROUP,
     Consistency,
+    IsolationLevel,
     Timestamp,
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.errors import InvalidRequest
 from cluster_core.facade.base import FacadeBase, invalid_argument
 
 if TYPE_CHECKING:
@@ -139,6 +141,7 @@ class CypherApi(FacadeBase):
         integer_ids: bool = False,
         stream: bool = False,
         client: ClientInfo | None = None,
+        isolation: IsolationLevel | None = None,
     ) -> CypherTransaction:
         """Begin an explicit transaction, whose statements can use only this database.
 
@@ -147,9 +150,11 @@ class CypherApi(FacadeBase):
         ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
         of the transaction and of each statement. With ``eager_constraints``, a constraint
         violation fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
-        in :meth:`execute_cypher`.
+        in :meth:`execute_cypher`. ``isolation`` replaces the level of ``LimitConfig``.
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout
+        if isolation is not None and isolation not in get_args(IsolationLevel):
+            raise InvalidRequest("isolation must be 'serializable' or 'read-committed'")
         freshness = Freshness(consistency, session, max_staleness_ms)
         client = client or ClientInfo()
         may_use_graph = self._name != SYSTEM_DATABASE and client.principal.may("access", self._name)
@@ -161,6 +166,7 @@ class CypherApi(FacadeBase):
             integer_ids=integer_ids,
             stream=stream,
             client=client,
+            isolation=isolation,
         )
 
     def _statements(self, name: str, client: ClientInfo | None, *, uses_graph: bool) -> Statements:

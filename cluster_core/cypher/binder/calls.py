@@ -46,6 +46,7 @@ def bind_call(
     scope.info.has_guards |= procedure.is_guard
     scope.info.reads_files |= procedure.reads_files
     scope.info.writes += procedure.writes
+    scope.info.merges |= procedure.writes
     scope.info.writes_in_transactions += procedure.in_transactions
     return bound_tree.CallProcedure(procedure, arguments, yields, where, call.optional)
 

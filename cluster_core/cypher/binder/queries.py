@@ -349,6 +349,7 @@ def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
         case tree.Create():
             return bind_creation(clause.patterns, scope)
         case tree.Merge():
+            scope.info.merges = True
             graph, create = bind_merge(clause.pattern, scope)
             on_create, on_match = (
                 _changes(clause.on_create, scope),

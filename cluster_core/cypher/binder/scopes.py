@@ -48,6 +48,7 @@ class StatementInfo:
     """The number of updating clauses."""
     has_updates: bool = False
     """True if not only procedures write."""
+    merges: bool = False
     summarizes: bool = False
     """True if it aggregates, or has ``ORDER BY`` with ``LIMIT``, before its first write."""
     prefix_clauses: int = 0

@@ -36,7 +36,7 @@ from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.common.scheduling.cancellation import Timeout, Timers
 from cluster_core.common.security.principals import Privilege
 from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
-from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.common.types import IsolationLevel, NodeId, Timestamp
 from cluster_core.coordinator.statements.activity.statistics import StatementTable
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import (
@@ -156,6 +156,7 @@ class Activity:
     """The privileges that its statements have needed."""
     usage: Usage | None = None
     """The counters of its latest statement."""
+    isolation: IsolationLevel = "serializable"
     claimant: Claimant | None = None
     """Its claims, once it has asked for any."""
     lock_waits = 0

@@ -15,6 +15,7 @@ from itertools import chain, groupby, islice
 from operator import add, attrgetter
 from typing import Final, cast
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -32,7 +33,7 @@ from cluster_core.graph.model.values import Value
 from cluster_core.replication.locking.claims import Claim, Image
 from cluster_core.storage import keys
 
-__all__ = ["ClaimBuilder", "Extent"]
+__all__ = ["ClaimBuilder", "Extent", "entity_keys"]
 
 LOCKED_MAX: Final = LISTED_MAX
 """A transaction that changes more elements locks their labels and types instead."""
@@ -84,7 +85,8 @@ class ClaimBuilder:
             self._reserve(claim, extent)
         if elements:
             with_links = reserves and not (is_early_reservation and len(elements) > CHANGES_MAX)
-            await self._add_changes(claim, elements, extent, with_links=with_links)
+            count = len(changes.touched) + len(changes.locked)
+            await self._add_changes(claim, elements, extent, count, with_links=with_links)
         return claim
 
     def missed_searches(self, claim: Claim) -> list[PredicateRead]:
@@ -109,9 +111,9 @@ class ClaimBuilder:
             claim.predicates = _classes(tracker.labels())
 
     async def _add_changes(
-        self, claim: Claim, elements: list[Element], extent: Extent, *, with_links: bool
+        self, claim: Claim, elements: list[Element], extent: Extent, count: int, *, with_links: bool
     ) -> None:
-        count = len(self.store.changes.touched) + len(self.store.changes.locked)
+        """Add ``elements``, which are among ``count`` that the claims of this store cover."""
         lists_keys = count <= LOCKED_MAX
         names = self._tracker.searched_names() if count <= CHANGES_MAX else []
         claim.changed, images = self.store.changes.assigned, dict[Image, None]()
@@ -134,11 +136,13 @@ class ClaimBuilder:
             claim.classes = _classes([(image.kind, image.labels or ()) for image in changed])
 
     def _add_locks(self, claim: Claim, stored: list[Element], new: list[Element]) -> None:
-        tracker, partitions, read = self._tracker, self._context.router.partitions, list[bytes]()
         if stored:
-            placed_by = (it.source.id if type(it) is Relationship else it.id for it in stored)
-            entities = keys.in_partitions(partitions, keys.ENTITY, placed_by)
-            claim.locks.update(dict.fromkeys(map(add, entities, map(_ID, stored))))
+            claim.locks.update(dict.fromkeys(entity_keys(self._context.router.partitions, stored)))
+        if new:
+            self._lock_what_was_missed(claim, new)
+
+    def _lock_what_was_missed(self, claim: Claim, new: list[Element]) -> None:
+        tracker, partitions, read = self._tracker, self._context.router.partitions, list[bytes]()
         if tracker.has_missed_key and (nodes := [it for it in new if type(it) is Node]):
             indexes = self._context.indexes.cache().maintained()[1]
             taken = keys_of_each(indexes, nodes, self.store.snapshot_reader.key_memo)
@@ -163,6 +167,14 @@ class ClaimBuilder:
                 yield prefix(group, end.id, label)
                 if end is source and not is_new(target):
                     yield keys.between(group, source.id, label, target.id)
+
+
+def entity_keys(partitions: Partitions, stored: list[Element]) -> list[bytes]:
+    """Return the key on which each of the ``stored`` elements is locked."""
+    placed_by = (
+        element.source.id if type(element) is Relationship else element.id for element in stored
+    )
+    return list(map(add, keys.in_partitions(partitions, keys.ENTITY, placed_by), map(_ID, stored)))
 
 
 def _one_of_each_shape(elements: list[Element]) -> Iterable[Element]:

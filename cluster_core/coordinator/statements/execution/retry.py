@@ -84,7 +84,9 @@ be the wider one, and must not starve a statement whose own reads stay valid.
 
 _ADVICE: Final[dict[Loss | None, str]] = {
     None: "Lock a node before you read it, or read and write in one statement with a timeout that "
-    "covers several attempts",
+    "covers several attempts. If explicit transactions cannot be retried, set the server's "
+    "isolation to read-committed",
+    "failover": "This transaction lost its locks when a partition's leader changed",
     "preempted": "That transaction could not wait for this one's locks any longer. Keep "
     "transactions short, use smaller batches, or set the server's lock_waits to hold",
     "deadlock": "This transaction gave up its locks to end a deadlock. Lock in the same order "
@@ -390,6 +392,8 @@ class RetryLoop:
         else:  # operations do not say which versions they assume
             changes, usage = 0, None
         read_set = reader.read_tracker.read_set(reader.timestamp, changes, usage)
+        if store.changes.superseded or store.changes.locked or self.locks.owner:
+            read_set = self.locks.with_locks(read_set, store, item)
         sent, limits = (
             replace(sent, read_set=read_set, owner=self.locks.owner),
             self._context.limits,

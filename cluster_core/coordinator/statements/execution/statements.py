@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms, left_ms
-from cluster_core.common.types import Timestamp
+from cluster_core.common.types import IsolationLevel, Timestamp
 from cluster_core.common.versioning.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
@@ -105,6 +105,7 @@ class Statements:
         integer_ids: bool,
         stream: bool,
         client: ClientInfo,
+        isolation: IsolationLevel | None,
     ) -> OpenTransaction:
         return OpenTransaction(
             self._context,
@@ -117,6 +118,7 @@ class Statements:
             integer_ids=integer_ids,
             stream=stream,
             client=client,
+            isolation=isolation or self._context.limits.isolation,
         )
 
     async def run(

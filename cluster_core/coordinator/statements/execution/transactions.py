@@ -22,13 +22,15 @@ from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.resources.tenants import Tenant
 from cluster_core.common.scheduling.deadlines import in_ms
-from cluster_core.common.types import Timestamp
+from cluster_core.common.types import IsolationLevel, Timestamp
+from cluster_core.common.versioning.versions import READ_COMMITTED
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.graph_catalog import undo_additions
 from cluster_core.coordinator.statements.execution.isolation.base import Isolation, TransactionScope
+from cluster_core.coordinator.statements.execution.isolation.read_committed import ReadCommitted
 from cluster_core.coordinator.statements.execution.isolation.serializable import Serializable
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
@@ -53,6 +55,10 @@ __all__ = ["OpenTransaction"]
 SEED_BYTES: Final = 32
 COMMIT: Final = "COMMIT"
 """The fingerprint of the commits of transactions that have written, in the statement statistics."""
+_LEVELS: Final[dict[IsolationLevel, type[Isolation]]] = {
+    "serializable": Serializable,
+    "read-committed": ReadCommitted,
+}
 
 
 class OpenTransaction:
@@ -71,12 +77,15 @@ class OpenTransaction:
         integer_ids: bool,
         stream: bool,
         client: ClientInfo,
+        isolation: IsolationLevel,
     ) -> None:
         """Begin the transaction. Raises Overloaded.
 
         Without ``timeout_ms``, the transaction has ``open_transaction_ms`` and each statement
         has the default one. Up to ``CLIENT_WAIT_S_MAX`` in which a streamed result is open do not
         count against the transaction's timeout.
+
+        It is serializable, whatever ``isolation`` says, if it is read-only or a server is too old.
         """
         self._slots = admission.transaction_slots(client, context.database)
         self._slots.acquire(Tenant(context.database, client.username))
@@ -110,7 +119,9 @@ class OpenTransaction:
             stream,
             self._suspended,
         )
-        self._isolation: Isolation = Serializable(scope)
+        if not read_only and context.router.cluster_version() >= READ_COMMITTED:
+            self._activity.isolation = isolation
+        self._isolation = _LEVELS[self._activity.isolation](scope)
 
     @property
     def id(self) -> str:

@@ -43,6 +43,11 @@ from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
+from cluster_core.coordinator.statements.execution.commit_locks import (
+    ReadSets,
+    listing_locks,
+    unwritten_locks,
+)
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.precaution import Precaution
 from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX, SCANNED_MAX
@@ -81,6 +86,7 @@ class WriteLocks:
 
     failures = 0
     """The failed attempts of the current statement or commit that lost claims do not explain."""
+    _relies_on_locks = False
     _claimant: Claimant | None = None
     _builder: ClaimBuilder | None = None
     _precaution: Precaution | None = None
@@ -131,12 +137,23 @@ class WriteLocks:
         """
         if (claimant := self._claimant) is None:
             return 0.0
-        waited_s = claimant.waited_s - self._reported_wait_s if self._may_skip else 0.0
+        yields = self._context.limits.lock_waits == "yield"
+        waited_s = claimant.waited_s - self._reported_wait_s if yields else 0.0
         self._reported_wait_s += waited_s
         claimant.end_statement(expires + waited_s)
+        self._after_response(claimant)
+        return waited_s
+
+    def _after_response(self, claimant: Claimant) -> None:
         if claimant.claimed.is_reservation:
             self._lease().start()
-        return waited_s
+
+    def with_locks(
+        self, read_sets: ReadSets, store: SnapshotStore, item: TransactionItem
+    ) -> ReadSets:
+        """Return the read sets of a commit, with the locks that none of its writes stands for."""
+        locks = unwritten_locks(store, item, self._context.router.partitions)
+        return listing_locks(read_sets, locks, store.snapshot_reader.timestamp, needs_claims=False)
 
     async def require_held(self, deadline: float) -> None:
         if self._claimant is not None:
@@ -251,14 +268,18 @@ class WriteLocks:
         if self._is_optimistic:
             return
         extent = _EXTENTS[min(self.failures, len(_EXTENTS)) - 1]
-        is_small = not (_is_large(store) or _has_searched(store))
-        if self.failures == 1 and (is_small or store.snapshot_reader.is_speculative):
+        if self.failures == 1 and self._do_locks_suffice(store):
             extent = Extent.LOCKS
         if self._precaution is not None:
             self._precaution.stop()
         if self._claimant is not None and self.failures > 1:
             self._claimant.resend_all()
         await self._claim(store, await self._build(store, extent), deadline, validates=False)
+
+    def _do_locks_suffice(self, store: SnapshotStore) -> bool:
+        """Return True if a second attempt is likely to succeed without a reservation."""
+        is_small = not (_is_large(store) or _has_searched(store))
+        return is_small or store.snapshot_reader.is_speculative
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
         """Wait for the claims that have blocked the commit of ``store`` with ``error``."""
@@ -294,7 +315,9 @@ class WriteLocks:
 
     def _begin(self) -> Claimant:
         if self._claimant is None:
-            self._claimant = self._context.claimants.begin(self._activity.number)
+            self._claimant = self._context.claimants.begin(
+                self._activity.number, relies_on_locks=self._relies_on_locks
+            )
             self._activity.claimant, self._losses = self._claimant, 0
         return self._claimant
 

@@ -301,11 +301,14 @@ class ReadTracker:
         lists = [*self._lists.listed]
         return TrackedReads(predicates, vertices, edges, lists, [*self._list_labels])
 
-    def merge(self, reads: TrackedReads) -> None:
-        """Record what another server has read for this transaction."""
-        for read in reads.predicates:
+    def add_searches(self, searches: Iterable[PredicateRead]) -> None:
+        for read in searches:
             if not self._covers_all(read.kind):
                 self._add_predicate(read.kind, tuple(read.labels), read.ranges)
+
+    def merge(self, reads: TrackedReads) -> None:
+        """Record what another server has read for this transaction."""
+        self.add_searches(reads.predicates)
         for kind, user_keys in ((VERTEX, reads.vertices), (EDGE, reads.edges)):
             self._entries[kind].unknown += len(user_keys)
             self._enter(kind, user_keys)
