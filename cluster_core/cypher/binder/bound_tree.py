@@ -235,6 +235,8 @@ class Projection(Clause):
     """The slot in which it numbers its rows."""
     peers: list[Expression] = field(default_factory=list)
     """Consecutive rows in which these are equal get the same ``row_number``."""
+    minimizes: bool = field(default=False, compare=False)
+    """Among rows that are otherwise duplicates, only the one with the least ``values`` matters."""
 
     @property
     def is_grouping(self) -> bool:

@@ -1,9 +1,10 @@
-"""Row positions: the partial order that ``UNWIND``, ``LOAD CSV`` and ``ORDER BY`` give to rows.
+"""Row positions: the partial order that lists, files, paths and ``ORDER BY`` give to rows.
 
-A position is a list of integers, in pairs: a *sequence*, such as the list that one row unwinds, and
-an *index* in it. Two positions are compared at their first difference. If that is an index, the
-greater one is later. If it is a sequence, neither is: ``[0, 2]`` is later than ``[0, 1]``, but not
-than ``[1, 1]``. ``logical/row_positions.py`` computes them; here are its aggregates.
+A position is a list, in pairs: a *sequence* and an integer *index* in it. A sequence is the number
+of a row that unwinds a list, or the node at which paths start. Two positions are compared at their
+first difference. If that is an index, the greater one is later. If it is a sequence, neither is:
+``[0, 2]`` is later than ``[0, 1]``, but not than ``[1, 1]``. ``logical/row_positions.py`` computes
+them; here are its aggregates.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ ASCENDS: Final = "ascends"
 _UNKNOWN: Final = -1
 
 
-def _first_difference(left: list[int], right: list[int]) -> int | None:
+def _first_difference(left: list[Datum], right: list[Datum]) -> int | None:
     pairs = enumerate(zip(left, right, strict=False))
     return next((place for place, (ours, theirs) in pairs if ours != theirs), None)
 
@@ -31,7 +32,7 @@ class _FirstPosition(Accumulator):
     __slots__ = ("_first",)
 
     def __init__(self) -> None:
-        self._first: list[int] = []
+        self._first: list[Datum] = []
 
     def add(self, position: Datum, /, *_: Datum) -> None:
         if not self._first:
@@ -54,7 +55,7 @@ class _Ascends(Accumulator):
 
     def __init__(self) -> None:
         self._ascends = True
-        self._last: list[int] = []
+        self._last: list[Datum] = []
 
     def add(self, value: Datum, /, *_: Datum) -> None:
         last, position = self._last, value[0]

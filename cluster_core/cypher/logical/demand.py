@@ -110,7 +110,8 @@ def _on_projected(projection: Projection, output: Demand) -> Demand:
     if projection.distinct:  # it would take paths that are not built for equal
         demand = _reading(demand, (it for it in keys if slots_of(it) & later.measured))
     for slot, value in computed.items():
-        if slot in later.minimized and slot not in later.slots | later.measured:
+        is_minimized = slot in later.minimized and slot not in later.slots | later.measured
+        if is_minimized or projection.minimizes:
             demand = _minimizing(demand, value)
         else:
             demand = _reading(demand, [value])

@@ -7,6 +7,7 @@ CIDs, and must not decide what is stored. So rows carry a position (``functions/
 Clause                      The position of its rows
 ==========================  ================================================================
 ``UNWIND``, ``LOAD CSV``    The input row's, and then the index of the item
+A variable-length link      The input row's, and then the length among the paths from one node
 ``ORDER BY``                The rank of the keys; among ties, the earlier position
 ``DISTINCT``, aggregation   That of the group's first row
 ``CALL { … }``              The input row's, then the branch, and the position within that
@@ -31,6 +32,7 @@ from cluster_core.cypher.binder.bound_tree import (
     CallSubquery,
     Clause,
     GroupMember,
+    Link,
     LoadCsv,
     Match,
     Nested,
@@ -43,6 +45,7 @@ from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.functions.positions import ASCENDS, FIRST_POSITION
 from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.walks import walks_of
 from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, ListOf, Slot
@@ -129,6 +132,10 @@ class _Tracer:
                 self._sequence(clause, conditions)
                 self.lists[slot] = self._of_items(source)
                 self._note_ids(slot, source)
+            case Match(graph):
+                self.clauses.append(clause)
+                for start, link in walks_of(graph):
+                    self._move_to(_joined(self.position, _list(Slot(start), self._length(link))))
             case LoadCsv():
                 self._sequence(clause, frozenset())
             case CallProcedure(procedure) if procedure.reads_files:
@@ -272,6 +279,11 @@ class _Tracer:
         slot = self.info.slot(Kind.INTEGER)
         self.clauses.append(Projection(row_number=slot, peers=list(peers)))
         return Slot(slot)
+
+    def _length(self, link: Link) -> Expression:
+        slot = self.info.slot(Kind.INTEGER)
+        self.clauses.append(Projection([(slot, Call("size", [Slot(link.slot)]))], minimizes=True))
+        return Call("coalesce", [Slot(slot), Constant(0)])  # it is null after OPTIONAL MATCH
 
     def _move_to(self, position: Expression) -> None:
         self.position = Slot(self.info.slot(Kind.LIST))

@@ -27,7 +27,7 @@ __all__ = ["DenseRank", "RowOrder"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
-_Indexes: TypeAlias = dict[tuple[int, ...], int]
+_Indexes: TypeAlias = dict[tuple[int | Element | None, ...], int]
 """An index in each of some sequences. A sequence is known by the start of its rows' positions."""
 _Stamps: TypeAlias = dict[_Key, _Indexes]
 """The latest rows that have written each key of an element."""

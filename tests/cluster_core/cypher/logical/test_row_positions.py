@@ -8,7 +8,7 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, ImportConfig
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed
@@ -43,6 +43,8 @@ TIED = [
     f"CALL () {{ {HOP} RETURN p, c ORDER BY p.same }}",
     f"CALL () {{ MATCH (n:N) RETURN collect(n.i) AS ids }} UNWIND ids AS i {LOOKUP}",
     f"CALL () {{ {HOP} RETURN p, c UNION {HOP} RETURN p, c }}",
+    "MATCH (p:N)-[:T*]->(c)",
+    "MATCH (c)<-[:T]-+(p:N)",
 ]
 ORDERED = [
     LISTED,
@@ -50,6 +52,19 @@ ORDERED = [
     f"{HOP} WITH * ORDER BY p.same, p.i, p",
     f"{LISTED} WITH * ORDER BY p.same",
     "MATCH path = (:N {i: 1})-[*0..]->(p)-->(c) WITH * ORDER BY length(path)",
+    "MATCH (:N {i: 1})-[*0..]->(p)-->(c)",
+    "MATCH (:N)-[*0..]->(p)-->(c)",
+    "MATCH (c:N)<--(p:N)<-[*0..]-(:N {i: 1})",
+    "MATCH (c)<--(p)<-[*0..]-(first:N) WHERE first.i IN [1]",
+    "MATCH (first:N {i: 1}) OPTIONAL MATCH (c)<--(p)<-[*0..]-(first)",
+    "MATCH (n:N) OPTIONAL MATCH (n {i: 1})-[*0..]->(p)-->(c)",
+    "MATCH (:N {i: 1}) ((a)-[:T]->(b) WHERE a.i < b.i)* (p)-->(c)",
+    "MATCH (:N {i: 1})-[*0..1]->()-[*0..]->(p)-->(c)",
+    "MATCH ANY SHORTEST (:N {i: 1})-->*(p) MATCH (p)-->(c)",
+    "MATCH SHORTEST 2 (:N {i: 1})-->*(p)-->(c)",
+    "MATCH (:N {i: 1})-[*0..]-(p) WITH DISTINCT p MATCH (p)-->(c)",
+    f"MATCH (:N {{i: 1}})-[*0..]->(p) {AGAIN}",
+    "CALL () { MATCH (:N {i: 1})-[*0..]->(p) RETURN p } MATCH (p)-->(c)",
     f"MATCH (n:N) WHERE n.i < 3 {LISTED}",
     f"{LISTED} WITH DISTINCT p, c",
     f"{LISTED} MATCH (n:N) WHERE n.i < 3 WITH p, c, count(n) AS others",
@@ -71,6 +86,8 @@ PARTLY_ORDERED = [
     "UNWIND [1, 0] AS odd MATCH (p:N {odd: odd})-[:T]->(c)",
     "UNWIND [1, 0] AS odd MATCH (p:N {odd: odd})-[:T]->(c) WITH DISTINCT p, c",
     f"MATCH (n:N) UNWIND [n.i + 1, n.i] AS i {LOOKUP}",
+    "MATCH (:N {odd: 1})-[*1..3]-(p)--(c)",
+    "MATCH (p:N {odd: 0})-[*]-(c) WITH DISTINCT p, c",
     "CALL db.labels() YIELD label MATCH (p:$(label))-[:T]->(c)",
 ]
 WRITES = [
@@ -84,11 +101,17 @@ WRITES = [
 ]
 
 
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("imports")
+
+
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=["store", "cache"])
-async def node(request):
+async def node(request, folder):
+    config = ClusterConfig(partition_count=2, imports=ImportConfig(folder=str(folder)))
     on_cache = request.param == "cache"
     with eager_cache(patience_s=30, for_writes=True) if on_cache else nullcontext():
-        async with single_node(ClusterConfig(partition_count=2)) as node:
+        async with single_node(config) as node:
             yield node
 
 
@@ -132,6 +155,33 @@ async def test_each_tied_row_keeps_the_order_of_its_own_list(node, rows):
 )
 async def test_the_row_that_reaches_a_limit_follows_all_earlier_writes(node, limit, values):
     await run_on_new_chain(node, f"{LISTED} SET p.v = 1 WITH * LIMIT {limit} SET c.v = 2", 6)
+    assert await value_of(node, VALUES) == values
+
+
+async def test_a_walk_orders_the_levels_of_a_tree(node):
+    branch = "MATCH (n:N) WHERE n.i < 4 CREATE (n)-[:T]->(:N {i: n.i + 10})"
+    await run_on_new_chain(node, branch, 4)
+    await rows_of(node, "MATCH (:N {i: 1})-[*0..]->(p)-->(c) SET p.v = 1 SET c.v = 2")
+    assert await value_of(node, VALUES) == [1, 1, 1, 2, 2, 2, 2]
+
+
+@pytest.mark.parametrize("between", ["", "WITH DISTINCT p"])
+async def test_a_walk_that_needs_only_its_ends_does_not_list_all_paths(node, between):
+    await run_on_new_chain(node, "MATCH (a:N), (b:N) CREATE (a)-[:ALL]->(b)", 12)
+    statement = f"""MATCH (:N {{i: 1}})-[:ALL*0..]->(p) {between} MATCH (p)-[:T]->(c)
+        SET p.v = 1 SET c.v = 2"""
+    await rows_of(node, statement)
+    assert await value_of(node, VALUES) == [1, 1] + [2] * 10
+
+
+@pytest.mark.parametrize(
+    ("lines", "values"), [("1\n2\n3\n", [1, 1, 1, 2]), ("3\n2\n1\n", [1, 2, 2, 2])]
+)
+async def test_the_later_line_of_a_file_wins(node, folder, lines, values):
+    (folder / "steps.csv").write_text(f"i\n{lines}")
+    statement = f"""LOAD CSV WITH HEADERS FROM 'file:///steps.csv' AS line
+        WITH toInteger(line.i) AS i {LOOKUP} SET p.v = 1 SET c.v = 2"""
+    await run_on_new_chain(node, statement, 4)
     assert await value_of(node, VALUES) == values
 
 
