@@ -23,10 +23,12 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.analysis import expressions_of, nested_in, operators_of
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
+from cluster_core.cypher.type_specs import simple
 from cluster_core.cypher.values import Kind
 
 __all__ = ["Dependencies", "Footprint"]
@@ -112,8 +114,10 @@ def _overlap(some: set[_Resource], others: set[_Resource]) -> bool:
 class Dependencies:
     """The analysis of one statement."""
 
-    def __init__(self, query: bound_tree.Query, info: StatementInfo) -> None:
-        self._info, self._kinds = info, info.kinds
+    def __init__(
+        self, query: bound_tree.Query, info: StatementInfo, known: Assumptions | None = None
+    ) -> None:
+        self._info, self._kinds, self._known = info, info.kinds, known
         self._has_element_parameters = info.has_element_parameters
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
@@ -395,7 +399,9 @@ class Dependencies:
         return None
 
     def _seems_property(self, subject: Expression, key: str | None) -> bool:
-        """With a computed key, a parameter or a function's result is more likely to be a list."""
+        """With a computed key, a function's result is more likely to be a list."""
+        if key is None and isinstance(subject, tree.Parameter) and self._known is not None:
+            return self._known.truth(tree.IsTyped(subject, simple("MAP").not_null())) is True
         if isinstance(subject, Slot):
             return self._kinds[subject.index] is Kind.ANY or subject.index in self._unwound
         if isinstance(subject, tree.Property | tree.Subscript):

@@ -37,7 +37,7 @@ def rewrite(query: Query, info: StatementInfo, known: Assumptions) -> None:
         _apply(_isolate_guards, context)
     for rule in RULES.values():
         _apply(rule, context)
-    add_row_positions(query, info)
+    add_row_positions(query, info, known)
     _count_uses(query, info)
 
 

@@ -44,6 +44,7 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.functions.positions import ASCENDS, FIRST_POSITION
 from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.walks import walks_of
 from cluster_core.cypher.logical.write_order import write_groups
@@ -60,10 +61,10 @@ _Conditions = frozenset[int]
 """The slots that are all true if the order of a list is defined. ``_NEVER`` stands for false."""
 
 
-def add_row_positions(query: Query, info: StatementInfo) -> None:
+def add_row_positions(query: Query, info: StatementInfo, known: Assumptions) -> None:
     """Rewrite a statement and its subqueries in place."""
     if query.writes and info.writes > 1:
-        _Tracer(info, Dependencies(query, info)).trace_query(query, is_consumed=False)
+        _Tracer(info, Dependencies(query, info, known)).trace_query(query, is_consumed=False)
 
 
 @dataclass

@@ -118,6 +118,7 @@ CASES = {
     "a map after a lookup": (f"{COLUMNS}SET x.v = t SET y = {{i: b}}", [10, 0, 0]),
     "a key beside a map": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 0, 0]),
     "a key of a parameter": (BOTH + "SET x.v = r.t SET y.v = $map.v", [10, 1, 1]),
+    "a computed key": (BOTH + "SET x.v = r.t SET y.v = $map[left('v', r.t)]", [10, 1, 1]),
     "a key of a function's result": (BOTH + "SET x.v = r.t SET y.v = head([$map]).v", [10, 1, 1]),
     **{
         f"untyped items of {items}": (
@@ -155,6 +156,13 @@ async def node(running):
 async def test_the_last_row_wins_unless_a_read_separates_the_clauses(node, statement, values):
     await rows_of(node, statement, list=[5, 6, 7], map={"v": 1})
     assert await value_of(node, VALUES) == values
+
+
+async def test_one_text_tells_a_map_parameter_from_a_list(node):
+    statement = f"{BOTH}SET x.v = r.t SET y.v = $values[$key]"
+    for values, key, second in [([7], 0, 20), ({"k": 7}, "k", 7), ([7], 0, 20)]:
+        await rows_of(node, statement, values=values, key=key)
+        assert await value_of(node, VALUES) == [10, second, 7]
 
 
 @pytest.mark.parametrize("place", ["COUNT { (:Item) }", "size([(h)-->() | 1])"])
