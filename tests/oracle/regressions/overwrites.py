@@ -24,14 +24,23 @@ _GRAPHS: Final = (
     Graph(_CHAIN),
     Graph(_CHAIN, ("CREATE CONSTRAINT item_id FOR (n:Item) REQUIRE n.id IS UNIQUE",)),
 )
-_PARAMETERS: Final = {"ids": [0, 1, 2, 3, 4, 5], "new": {"state": "sent"}, "state": "given"}
+_PARAMETERS: Final = {
+    "ids": [0, 1, 2, 3, 4, 5],
+    "key": "state",
+    "new": {"state": "sent"},
+    "state": "given",
+}
 _STARTS: Final = {
     "rows without an order": lines("""
         MATCH (x:Item)<-[r:NEXT]-(y«¦:Item»)
         MATCH (x:Item)-[r:NEXT]->(y«¦:Item»)«¦ WHERE x.id < 4¦ WHERE x.id IN $ids»
         MATCH (x:Item) «¦OPTIONAL ¦WITH x »MATCH (x)«-[r]->¦<-[r]-»(y)
-        MATCH (:Item {id: 0})-[*0..]->(x)-[r]->(y)
         UNWIND [1, 2] AS round MATCH (x:Item)-[r:NEXT]->(y)
+    """),
+    "a walk": lines("""
+        MATCH (:Item {id: 0})«-[*0..]->¦-[:NEXT]->*¦ (()-->())* »(x)-[r]->(y)
+        MATCH (:Item {id: 6})<-[*0..]-(x)<-[r]-(y)
+        MATCH (y)<-[r]-(x)<-[*0..]-(:Item {id: 0})
     """),
     "ordered rows": lines("""
         UNWIND «$ids¦[3, 2, 1]¦range(0, 4)» AS id MATCH (x:Item {id: id})«-[r]->¦<-[r]-»(y)
@@ -47,6 +56,7 @@ _STATE: Final = lines("""
 _LABEL: Final = ("SET @:Open", "REMOVE @:Open")
 _VALUES: Final = {
     "a map parameter": "SET @«.state = $new.state¦.state = $new['state']¦ += $new»",
+    "a computed key": "SET @.state = «$new[$key]¦$new[toLower('STATE')]¦$ids[@.id]»",
     "a function": "SET @.state = «toLower(type(r))¦toString(@.id)¦size(labels(@))¦abs(r.w)»",
 }
 """Writes whose value may seem to read the graph."""
@@ -58,9 +68,12 @@ _WRAPPERS: Final = {
 }
 """``¤`` stands for a write of ``n``."""
 _AGAIN: Final = "MATCH (x:Item {id: «1¦2¦4»})-[r:NEXT]->(y)"
+_WINDOW: Final = "a choice of rows"
+"""It needs fully ordered rows. Among tied ones, any choice would be right."""
 _BETWEEN: Final = {
-    "LIMIT": f"WITH «1 AS one LIMIT 1 {_AGAIN}¦1 AS one LIMIT 2 {_AGAIN}¦* LIMIT «1¦1¦2¦50»»",
-    "a projection": "WITH «*¦* SKIP 1¦DISTINCT x, r, y¦* WHERE x.id <> 2¦* ORDER BY y.id DESC»",
+    "LIMIT": f"WITH «1 AS one LIMIT 1 {_AGAIN}¦1 AS one LIMIT 2 {_AGAIN}¦* LIMIT 50»",
+    _WINDOW: "WITH * «LIMIT 1¦LIMIT 1¦LIMIT 2¦SKIP 1»",
+    "a projection": "WITH «*¦DISTINCT x, r, y¦* WHERE x.id <> 2¦* ORDER BY y.id DESC»",
     "an aggregation": f"WITH count(*) AS count {_AGAIN}",
     "a pattern": "WITH * MATCH (y«:Item¦:Item|Other¦:!Other»)",
 }
@@ -70,7 +83,8 @@ _FEATURES: Final = ("plain writes", *_VALUES, *_WRAPPERS, *_BETWEEN)
 def cases(chance: random.Random) -> Iterator[Case]:
     """Each statement has one feature, so that the topic of a regression names its cause."""
     while True:
-        order, feature = chance.choice([*_STARTS]), chance.choice(_FEATURES)
+        feature = chance.choice(_FEATURES)
+        order = chance.choice(("a walk", "ordered rows") if feature == _WINDOW else [*_STARTS])
         count = chance.choice((2, 2, 3))
         if feature not in _VALUES and chance.random() < 0.3:
             writes = [*chance.sample(_LABEL, 2), chance.choice(_LABEL)][:count]
