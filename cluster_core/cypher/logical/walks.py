@@ -7,13 +7,14 @@ but its choice depends on statistics, and so must not decide the positions of ro
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.parser.expressions import Binary, Expression, HasLabels
 
-__all__ = ["walks_of"]
+__all__ = ["after_start", "walks_of"]
 
 
 def walks_of(graph: Graph) -> Iterator[tuple[int, Link]]:
@@ -29,6 +30,14 @@ def walks_of(graph: Graph) -> Iterator[tuple[int, Link]]:
             yield link.left if link.left in reached else link.right, link
         pending.remove(link)
         reached |= {link.left, link.right}
+
+
+def after_start(graph: Graph) -> Graph | None:
+    """Return the graph without the tests of its first walk's start, or None if it has no walk."""
+    for start, _ in walks_of(graph):
+        tests = [test for test in graph.conditions if slots_of(test) & graph.declares != {start}]
+        return replace(graph, conditions=tests)
+    return None
 
 
 def _specificity(graph: Graph, node: int) -> tuple[bool, bool, bool]:

@@ -10,23 +10,27 @@ of their rows (``row_positions.py``).
 Neo4j puts the barrier where it expects the fewest rows, and else as late as it can. Here it
 precedes the later of the two clauses, or an ``UNWIND`` or ``LOAD CSV`` between them. Neo4j also
 takes ``row.name`` for a read of the property ``name`` unless it knows that ``row`` is a map. The
-results of programs depend on that, so it is the same here.
+results of programs depend on that, so it is the same here. A ``FOREACH`` over untyped items seems
+to write every property, but the barrier for reads before a walk precedes that walk.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import compress, pairwise
 
 from cluster_core.cypher.binder.bound_tree import (
     CallSubquery,
     Clause,
     LoadCsv,
+    Match,
     Projection,
     Unwind,
 )
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
+from cluster_core.cypher.logical.walks import after_start
 
 __all__ = ["write_groups"]
 
@@ -36,32 +40,37 @@ def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Itera
     if sum(map(writes, clauses)) < 2:
         return
     footprints = list(map(dependencies.of_clause, clauses))
-    for begin, end in pairwise(_barriers(clauses, footprints)):
+    for begin, end in pairwise(_barriers(clauses, footprints, dependencies)):
         segment = footprints[begin:end]
         overlaps = zip(_overwriting(segment), list(_overwriting(segment[::-1]))[::-1], strict=True)
         if group := list(compress(clauses[begin:end], map(any, overlaps))):
             yield group
 
 
-def _barriers(clauses: Sequence[Clause], footprints: list[Footprint]) -> list[int]:
+def _barriers(
+    clauses: Sequence[Clause], footprints: list[Footprint], dependencies: Dependencies
+) -> list[int]:
     """Return the indexes of the clauses that start only after all earlier ones have ended."""
     found, growth = {0, len(clauses)}, 0
-    since_barrier, since_growth = Footprint(), Footprint()
+    since_barrier, since_growth, since_walk = Footprint(), Footprint(), Footprint()
     for index, (clause, own) in enumerate(zip(clauses, footprints, strict=True)):
         if isinstance(clause, Unwind | LoadCsv):
-            growth, since_growth = index, Footprint()
+            growth, since_growth, since_walk = index, Footprint(), Footprint()
         if own.deletes or _is_eager(clause):
             found |= {index, index + 1}
-            since_barrier, since_growth = Footprint(), Footprint()
+            since_barrier, since_growth, since_walk = Footprint(), Footprint(), Footprint()
             continue
-        if _conflict(since_growth, own):
+        if _conflict(since_growth, replace(own, sets_untyped=False)) or _conflict(since_walk, own):
             found.add(index)
-            since_barrier, since_growth = Footprint(), Footprint()
+            since_barrier, since_growth, since_walk = Footprint(), Footprint(), Footprint()
         elif _conflict(since_barrier, own):
             found.add(growth)
             since_barrier = Footprint().add(since_growth)
         since_barrier.add(own)
         since_growth.add(own)
+        since_walk.add(own)
+        if isinstance(clause, Match) and (walk := after_start(clause.graph)) is not None:
+            since_walk = dependencies.of_clause(Match(walk))
     return sorted(found)
 
 

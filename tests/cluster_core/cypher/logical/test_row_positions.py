@@ -165,6 +165,20 @@ async def test_a_walk_orders_the_levels_of_a_tree(node):
     assert await value_of(node, VALUES) == [1, 1, 1, 2, 2, 2, 2]
 
 
+async def test_the_lookup_of_a_walks_start_does_not_separate_the_writes(node):
+    statement = """MATCH (:N {i: 1})-[*0..]->(p)-->(c) SET p.v = 1
+        FOREACH (n IN [(p)--(neighbour) | neighbour] | SET n.v = 2)"""
+    await run_on_new_chain(node, statement, 7)
+    assert await value_of(node, VALUES) == [2, 2, 2, 2, 2, 1, 2]
+
+
+async def test_a_map_that_may_change_the_key_of_a_walks_start_separates_the_writes(node):
+    await run_on_new_chain(node, "RETURN 1", 4)
+    statement = "MATCH (c)<--(p)<-[*0..]-(:N {i: 1}) SET p.v = 1 SET c += $map"
+    await rows_of(node, statement, map={"v": 2})
+    assert await value_of(node, VALUES) == [1, 2, 2, 2]
+
+
 @pytest.mark.parametrize("between", ["", "WITH DISTINCT p"])
 async def test_a_walk_that_needs_only_its_ends_does_not_list_all_paths(node, between):
     await run_on_new_chain(node, "MATCH (a:N), (b:N) CREATE (a)-[:ALL]->(b)", 12)
