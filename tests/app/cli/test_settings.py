@@ -135,6 +135,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) ->
         "role": "witness",
         "bolt_read_consistency": "read_your_writes",
         "lock_waits": "hold",
+        "isolation": "read-committed",
         "backup_targets": ("/backups",),
         "consistency_check_share": 0.5,
         "import_dir": "/import",

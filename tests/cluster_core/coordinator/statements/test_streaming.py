@@ -220,6 +220,19 @@ async def test_a_statement_that_is_cancelled_while_it_is_recorded_leaves_no_stre
     await require_all_released(cluster)
 
 
+async def test_a_stream_keeps_its_snapshot_under_read_committed(cluster):
+    await cluster.execute_cypher("CREATE (:P {v: -1})")
+    transaction = cluster.begin_cypher(stream=True, isolation="read-committed")
+    for value in (-1, -2):
+        first = await transaction.run(f"{NUMBERS} UNION ALL MATCH (p:P) RETURN p.v AS n")
+        await cluster.execute_cypher("MATCH (p:P) SET p.v = p.v - 1")
+        assert (await transaction.run("MATCH (p:P) RETURN p.v")).rows == [[value - 1]]
+        assert await rows_of(first) == [*ALL_NUMBERS, [value]]
+    await transaction.run("CREATE (:Q)")
+    await transaction.commit()
+    await require_all_released(cluster)
+
+
 async def test_a_write_transaction_streams_more_nodes_than_it_may_hold(cluster):
     for _ in range(2):
         await cluster.execute_cypher("UNWIND range(1, 2500) AS n CREATE (:P {v: n})")
