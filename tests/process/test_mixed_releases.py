@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -36,6 +37,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
+UNRETRIED_ROUNDS = 10
 
 
 @pytest.fixture
@@ -319,6 +321,32 @@ def deposit(runner, account):
     return runner.run(statement, id=account).single(strict=True).value()
 
 
+def read_counter(transaction):
+    """The workload keeps incrementing it."""
+    return transaction.run("MATCH (n:Counter) RETURN n.v").single(strict=True).value()
+
+
+def assert_no_retry_is_needed(workload, servers, account):
+    """A client at each server loads the account before any changes it.
+
+    At the serializable level, only one of them could commit in each round.
+    """
+    have_loaded = threading.Barrier(len(servers), timeout=PATIENCE_S)
+
+    def load_and_deposit(server):
+        with open_transaction(workload, server) as transaction:
+            transaction.run("MATCH (a:Account {id: $id}) RETURN a", id=account).single(strict=True)
+            have_loaded.wait()
+            balance = deposit(transaction, account)
+            transaction.commit()
+        return balance
+
+    with ThreadPoolExecutor(len(servers)) as pool:
+        rounds = [sorted(pool.map(load_and_deposit, servers)) for _ in range(UNRETRIED_ROUNDS)]
+    balances = [balance for results in rounds for balance in results]
+    assert balances == list(range(1, UNRETRIED_ROUNDS * len(servers) + 1))
+
+
 def assert_label_wide_updates_commit(session):
     """The workload replaces nodes of the first label, and inserts into the second."""
 
@@ -381,7 +409,11 @@ async def assert_no_dangling_relationship(urls):
 @pytest.mark.full
 @pytest.mark.timeout(900)
 def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
-    """Writers of both releases commit throughout, also a transaction that spans the upgrade."""
+    """Writers of both releases commit throughout an upgrade that turns on read committed.
+
+    A transaction that begins before the cluster version rises stays serializable, and commits.
+    Afterwards the workload mixes the levels, since its auto-commit statements are serializable.
+    """
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
     _, current = start_from(previous_release, cluster)
     addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}
@@ -401,7 +433,7 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
         assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
         cluster.stop(name)
         commit_at(addresses.keys() - {name})
-        cluster.nodes[name].command = current[name]
+        cluster.nodes[name].command = [*current[name], "--isolation=read-committed"]
         cluster.start(name)
         cluster.wait_ready(PATIENCE_S)
         commit_at(addresses)
@@ -410,7 +442,7 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
         cluster.wait_settled(PATIENCE_S)
         with workload.session("node1") as session:
             session.run("CREATE INDEX FOR (a:Account) ON (a.id)").consume()
-            session.run("UNWIND [1, 2, 3] AS id CREATE (:Account {id: id, balance: 0})").consume()
+            session.run("UNWIND range(1, 4) AS i CREATE (:Account {id: i, balance: 0})").consume()
         with workload.running():
             commit_at(addresses)
             upgrade("node1")
@@ -418,10 +450,15 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
             with (
                 open_transaction(workload, "node1") as only_commits,
                 open_transaction(workload, "node2") as writes_again,
+                open_transaction(workload, "node1") as reads_again,
             ):
                 assert deposit(only_commits, 1) == deposit(writes_again, 2) == 1
+                counter = read_counter(reads_again)
                 upgrade("node3")
                 until_the_version_rises(cluster)
+                commit_at(addresses)
+                assert read_counter(reads_again) == counter
+                reads_again.commit()
                 only_commits.commit()
                 assert deposit(writes_again, 2) == 2
                 writes_again.commit()
@@ -429,10 +466,11 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
             with workload.session("node3") as session:
                 assert_label_wide_updates_commit(session)
             assert_a_lock_blocks(workload, "node1", account=3)
+            assert_no_retry_is_needed(workload, addresses, account=4)
             commit_at(addresses)
         workload.verify()
         with workload.session("node3") as session:
             balances = session.run("MATCH (a:Account) RETURN a.id, a.balance").values()
-        assert sorted(balances) == [[1, 1], [2, 2], [3, 2]]
+        assert sorted(balances) == [[1, 1], [2, 2], [3, 2], [4, UNRETRIED_ROUNDS * len(addresses)]]
         asyncio.run(assert_no_dangling_relationship(cluster.urls))
     assert_clean_logs(cluster)
