@@ -83,6 +83,8 @@ ERRORS_LISTED_MAX: Final = 20
 """The most validation errors that one response lists."""
 TEXT_CHARACTERS_MAX: Final = 300
 """Texts that quote the request are truncated, so that a response never echoes megabytes."""
+_CONFLICT_CHARACTERS_MAX: Final = 1_000
+"""A conflict names a label and a property, and ends with advice that must not be cut off."""
 
 
 class UnsupportedMediaType(RequestError):
@@ -199,7 +201,10 @@ def problem_document(error: KotobaError) -> dict[str, Any]:
         "type": f"/problems/{error.code}",
         "title": error.title,
         "status": error.status,
-        "detail": _cut(error.detail),
+        "detail": _cut(
+            error.detail,
+            _CONFLICT_CHARACTERS_MAX if isinstance(error, Conflict) else TEXT_CHARACTERS_MAX,
+        ),
         "code": error.code,
     }
     document.update((k, v) for k, v in error.extra.items() if k not in document)
