@@ -12,12 +12,13 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cluster_core.common.types import Consistency, Timestamp
+from cluster_core.common.types import Consistency, IsolationLevel, Timestamp
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.messages import Options
 from kotoba_server.gateway.neo4j.bookmarks import session_in
+from kotoba_server.gateway.transaction_metadata import isolation_in
 
-__all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "Isolation", "isolation_of"]
+__all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "TransactionMode", "mode_of"]
 
 METADATA_KEY: Final = "kotoba.consistency"
 """It has a prefix because the other keys of the metadata belong to the application."""
@@ -27,26 +28,28 @@ STALENESS_MS_MAX: Final = 2_000
 after about the same time."""
 
 
-class Isolation(NamedTuple):
-    """The access mode and read consistency of a transaction, as the database's API takes them."""
+class TransactionMode(NamedTuple):
+    """Access mode, read consistency and isolation level, as the database's API takes them."""
 
     read_only: bool = False
     session: Timestamp | None = None
     consistency: Consistency = "strong"
     max_staleness_ms: int | None = None
+    isolation: IsolationLevel | None = None
 
 
-def isolation_of(options: Options, read_default: str) -> Isolation:
+def mode_of(options: Options, read_default: str) -> TransactionMode:
     """``read_default`` is the server's level for read mode. Raises InvalidRequest."""
     is_read_mode = options.mode == "r"
     level = read_default if is_read_mode else "strong"
     if options.tx_metadata:
         level = options.tx_metadata.get(METADATA_KEY, level)
     session = session_in(options.bookmarks) if options.bookmarks else None
+    isolation = isolation_in(options.tx_metadata)
     if level == "strong":
-        return Isolation(is_read_mode, session)
+        return TransactionMode(is_read_mode, session, isolation=isolation)
     if level == "read_your_writes":  # the API's level of that name is strong without a session
-        return Isolation(True, session, "eventual", STALENESS_MS_MAX)
+        return TransactionMode(True, session, "eventual", STALENESS_MS_MAX)
     raise InvalidRequest(
         f"The transaction metadata {METADATA_KEY} must be 'strong' or 'read_your_writes'"
     )

@@ -20,7 +20,7 @@ from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError, Terminated
 from kotoba_server.bolt import messages
-from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
+from kotoba_server.bolt.consistency import METADATA_KEY, TransactionMode, mode_of
 from kotoba_server.bolt.failures import failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import (
@@ -125,7 +125,7 @@ class BoltHandler:
         self._begun = Options()
         self._has_used_graph = False
         """True once a statement of the transaction has fixed its database."""
-        self._isolation = Isolation()
+        self._mode = TransactionMode()
         self._default_filter = self._filter = NotificationFilter()
         """The notification filters of the connection and of the current transaction."""
         self._driver = ""
@@ -336,15 +336,16 @@ class BoltHandler:
     def _begin_on(self, database: str) -> None:
         options, self._transaction_database = self._begun, database
         self._transaction = self._served(database).begin_cypher(
-            read_only=self._isolation.read_only,
-            consistency=self._isolation.consistency,
-            session=self._isolation.session,
-            max_staleness_ms=self._isolation.max_staleness_ms,
+            read_only=self._mode.read_only,
+            consistency=self._mode.consistency,
+            session=self._mode.session,
+            max_staleness_ms=self._mode.max_staleness_ms,
             timeout_ms=self._timeout_of(options),
             eager_constraints=True,
             integer_ids=True,
             stream=True,
             client=self._new_client(options),
+            isolation=self._mode.isolation,
         )
 
     def _new_client(self, options: Options) -> ClientInfo:
@@ -396,9 +397,9 @@ class BoltHandler:
         kind = statement.required_access
         writes = kind in ("write", "schema")
         with self._access.authorizing_statement(self._scope, statement, database):
-            if writes and self._isolation.read_only:
+            if writes and self._mode.read_only:
                 advice = "use a write transaction"
-                if self._isolation.consistency != "strong":
+                if self._mode.consistency != "strong":
                     advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
                 raise WriteInReadMode(f"Writing in read access mode not allowed: {advice}")
             if self._transaction is not None:
@@ -414,9 +415,9 @@ class BoltHandler:
             with self._interruptible():
                 return await self._served(self._session_database).execute_cypher(
                     statement,
-                    consistency=self._isolation.consistency,
-                    session=self._isolation.session,
-                    max_staleness_ms=self._isolation.max_staleness_ms,
+                    consistency=self._mode.consistency,
+                    session=self._mode.session,
+                    max_staleness_ms=self._mode.max_staleness_ms,
                     timeout_ms=self._timeout_of(options),
                     stream=True,
                     client=self._new_client(options),
@@ -434,9 +435,9 @@ class BoltHandler:
     async def _commit(self) -> bytes:
         assert self._transaction is not None
         self._check()
-        self._commits = not self._isolation.read_only
+        self._commits = not self._mode.read_only
         # A commit can precede its bookmark, if that came from a server with a faster clock.
-        session = max(await self._transaction.commit(), self._isolation.session or 0)
+        session = max(await self._transaction.commit(), self._mode.session or 0)
         return success({"bookmark": bookmark_of(session)})
 
     async def _take(self, wanted: messages.RowRange, *, sends: bool) -> bytes:
@@ -539,7 +540,7 @@ class BoltHandler:
         self._allocation.owner = Owner(Tenant(name, principal.name))
         OWNER.set(self._allocation.owner)
         _refuse_impersonation(options)
-        self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
+        self._mode = mode_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
 
     def _served(self, database: str) -> CypherDatabase:

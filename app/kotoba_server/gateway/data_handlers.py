@@ -315,13 +315,17 @@ class DataHandlers:
                 raise
         return result
 
-    def begin(self, scope: Scope, timeout_ms: int | None, **options: Any) -> str:
+    def begin(
+        self, scope: Scope, timeout_ms: int | None, metadata: dict[str, Any] | None, **options: Any
+    ) -> str:
         """Begin an explicit transaction, and return its id. ``options`` are the database's."""
         if self.is_draining:
             raise Draining
+        client = client_of(scope)
+        client.metadata = metadata
         with self.access.audit.noting_refusals(scope):
             return self.transactions.begin(
-                served_by(scope, self._database), client_of(scope), timeout_ms, **options
+                served_by(scope, self._database), client, timeout_ms, **options
             )
 
     async def _in_transaction(

@@ -28,7 +28,14 @@ from cluster_core.common.reports.status import (
 )
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.security.principals import Principal
-from cluster_core.common.types import Consistency, Digest, NodeId, NodeName, Timestamp
+from cluster_core.common.types import (
+    Consistency,
+    Digest,
+    IsolationLevel,
+    NodeId,
+    NodeName,
+    Timestamp,
+)
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import KotobaError
@@ -106,6 +113,7 @@ class CypherDatabase(Protocol):
         integer_ids: bool = False,
         stream: bool = False,
         client: ClientInfo | None = None,
+        isolation: IsolationLevel | None = None,
     ) -> CypherTransaction: ...
 
 

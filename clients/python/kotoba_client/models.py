@@ -60,6 +60,7 @@ __all__ = [
     "RestoreNote",
     "RestoreState",
     "RunningTransaction",
+    "RunningTransactionIsolation",
     "RunningTransactionState",
     "RunningTransactions",
     "SearchAnswer",
@@ -188,6 +189,7 @@ if TYPE_CHECKING:
         "emptying",
         "given_up",
     ]
+    RunningTransactionIsolation: TypeAlias = Literal["serializable", "read-committed"]
     RunningTransactionState: TypeAlias = Literal["running", "idle", "committing", "terminated"]
     StatisticsConsistency: TypeAlias = Literal[
         "strong", "read_your_writes", "eventual", "as_of", "follower"
@@ -209,6 +211,7 @@ else:  # a newer database may say more
     MemberRole = str
     ProblemCode = str
     RestoreState = str
+    RunningTransactionIsolation = str
     RunningTransactionState = str
     StatisticsConsistency = str
     StorageState = str
@@ -762,6 +765,8 @@ class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The part of ``lock_count`` that the current statement has added."""
     statement_waited_ms: int | None = None
     """The part of ``waited_ms`` that the current statement has added."""
+    isolation: RunningTransactionIsolation | None = None
+    """The level in force. Only an explicit write transaction can be ``read-committed``."""
 
     def __post_init__(self) -> None:
         force_setattr(self, "metadata", value_from_json(self.metadata))

@@ -2595,6 +2595,13 @@ export interface components {
              * @description After this time the transaction is rolled back. Default: one minute. The server's `cypher_timeout_ms_max` caps it.
              */
             timeout_ms?: number | null;
+            /**
+             * Metadata
+             * @description Shown in the list of running transactions. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`.
+             */
+            metadata?: {
+                [key: string]: unknown;
+            } | null;
         };
         /**
          * BegunTransaction
@@ -4346,6 +4353,13 @@ export interface components {
              */
             maxExecutionTime?: number | null;
             /**
+             * Txmetadata
+             * @description Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`.
+             */
+            txMetadata?: {
+                [key: string]: unknown;
+            } | null;
+            /**
              * Impersonateduser
              * @description Not supported.
              */
@@ -5459,6 +5473,13 @@ export interface components {
              * @default 0
              */
             statement_waited_ms?: number;
+            /**
+             * Isolation
+             * @description The level in force. Only an explicit write transaction can be `read-committed`.
+             * @default serializable
+             * @enum {string}
+             */
+            isolation?: "serializable" | "read-committed";
         };
         /**
          * RunningTransactions

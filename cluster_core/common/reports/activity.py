@@ -9,6 +9,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
+from cluster_core.common.types import IsolationLevel
 
 __all__ = [
     "DATABASE",
@@ -106,6 +107,8 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
     """The part of `lock_count` that the current statement has added."""
     statement_waited_ms: int = 0
     """The part of `waited_ms` that the current statement has added."""
+    isolation: IsolationLevel = "serializable"
+    """The level in force. Only an explicit write transaction can be `read-committed`."""
 
     @property
     def database(self) -> str:

@@ -90,6 +90,7 @@ _COLUMNS: Final[_Columns] = {
         "changes": it.changes,
         "committedBatches": it.committed_batches,
     },
+    "isolation": attrgetter("isolation"),
 }
 DEFAULT_COLUMNS: Final = (
     *("database", "transactionId", "currentQueryId", "connectionId", "clientAddress"),

@@ -32,7 +32,8 @@ def show(url: str, *, as_json: bool) -> None:
 
 def _described(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
     elapsed = f"{one['elapsed_ms'] / 1000:,.1f} s"
-    head = (one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"])
+    head = [one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"]]
+    head.append(one.get("isolation"))  # a server of an earlier release reports none
     counters = (f"{name.replace('_', ' ')} {one[name]:,}" for name in _COUNTERS if one[name])
     lines = (one["statement"], ", ".join(counters), _locks(one, outer_ids), one["details"])
     return "\n  ".join(["  ".join(filter(None, head)), *map(printable, filter(None, lines))])

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from starlette.requests import Request
 
 from cluster_core.common.reports.activity import SYSTEM_DATABASE, transaction_id
-from cluster_core.common.types import Timestamp
+from cluster_core.common.types import IsolationLevel, Timestamp
+from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.cypher.values import Datum, Node
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Terminated, TooLarge
@@ -29,6 +30,7 @@ from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Draining, invalid
+from kotoba_server.gateway.transaction_metadata import isolation_in
 
 if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
@@ -62,6 +64,8 @@ class Exchange:
         self._is_read_only = False
         self._session: Timestamp | None = None
         self._timeout_ms: int | None = None
+        self._isolation: IsolationLevel | None = None
+        self._metadata: dict[str, Datum] = {}
         self._statement_database = database_of(self._scope)
 
     @property
@@ -69,7 +73,11 @@ class Exchange:
         return [] if self._session is None else [bookmark_of(self._session)]
 
     async def open(
-        self, access_mode: str | None, bookmarks: list[str] | None, timeout_ms: int
+        self,
+        access_mode: str | None,
+        bookmarks: list[str] | None,
+        timeout_ms: int,
+        metadata: dict[str, Datum] | None = None,
     ) -> None:
         """Prepare for new work. Only a client with access learns that a database is missing."""
         if self._is_draining:
@@ -80,6 +88,8 @@ class Exchange:
         self._timeout_ms = (
             min(timeout_ms, self._cluster.config.limits.cypher_timeout_ms_max) or None
         )
+        self._isolation = isolation_in(metadata)
+        self._metadata = abridged_map(metadata or {})  # it may outlive the request's memory budget
         name = database_of(self._scope)
         if name != SYSTEM_DATABASE and identity_of(self._scope).may("access", name):
             await self._cluster.find_database(name)
@@ -89,9 +99,13 @@ class Exchange:
         if (name := database_of(self._scope)) != SYSTEM_DATABASE:
             with self._handlers.access.audit.noting_refusals(self._scope):
                 authorize(identity_of(self._scope), ACCESS, name)
-        mode = {"read_only": self._is_read_only, "session": self._session}
+        mode = {
+            "read_only": self._is_read_only,
+            "session": self._session,
+            "isolation": self._isolation,
+        }
         begun = self._handlers.begin(
-            self._scope, self._timeout_ms, integer_ids=True, stream=True, **mode
+            self._scope, self._timeout_ms, self._metadata, integer_ids=True, stream=True, **mode
         )
         return begun.rpartition("-")[2]
 
@@ -198,7 +212,7 @@ class Exchange:
                 self.commits, running = kind == "schema", self._transaction.run(statement)
                 return await (running if self.commits else while_connected(self._receive, running))
             self.commits, client = writes, client_of(scope)
-            client.wants_notifications = True
+            client.wants_notifications, client.metadata = True, self._metadata
             running = self._database.execute_cypher(
                 statement,
                 session=self._session,

@@ -59,9 +59,13 @@ async def read_request(
 
 
 async def parameters_from(
-    document: dict[str, Any] | None, time_slice: TimeSlice, *, is_typed: bool
+    document: dict[str, Any] | None,
+    time_slice: TimeSlice,
+    *,
+    is_typed: bool,
+    field: str = "parameters",
 ) -> dict[str, Datum]:
-    """Convert in place. Raises InvalidRequest."""
+    """Convert the request's ``field`` in place. Raises InvalidRequest."""
 
     async def converted(value: Any, where: str, depth: int) -> Datum:
         await time_slice.spend(1)
@@ -84,7 +88,7 @@ async def parameters_from(
         for key, item in items.items() if isinstance(items, dict) else enumerate(items):
             items[key] = await converted(item, f"{where}.{key!s:.40}", depth)
 
-    await convert_items(document or {}, "parameters", 0)
+    await convert_items(document or {}, field, 0)
     return document or {}
 
 

@@ -32,6 +32,7 @@ from kotoba_server.gateway.schemas.problems import (
     problems,
 )
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
+from kotoba_server.gateway.transaction_metadata import isolation_in
 
 __all__ = ["router", "transactions_router"]
 
@@ -108,7 +109,10 @@ async def begin_transaction(request: Request, body: BeginRequest) -> Response:
     """Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
     it to roll it back. Its requests must reach this server one at a time, with the same API key.
     """
-    begun = handlers_of(request).begin(request.scope, body.timeout_ms)
+    isolation = isolation_in(body.metadata)
+    begun = handlers_of(request).begin(
+        request.scope, body.timeout_ms, body.metadata, isolation=isolation
+    )
     return to_fastapi(json_response({"id": begun}))
 
 

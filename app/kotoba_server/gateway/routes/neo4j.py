@@ -77,7 +77,10 @@ async def _query(
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
             if not number:
                 timeout_ms = 1_000 * (query.max_execution_time or 0)
-                await exchange.open(query.access_mode, query.bookmarks, timeout_ms)
+                metadata = await parameters_from(
+                    query.tx_metadata, time_slice, is_typed=has_types, field="txMetadata"
+                )
+                await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
             if step == "begin":
                 stack.enter_context(exchange.transaction(number := exchange.begin()))
             if query.statement:

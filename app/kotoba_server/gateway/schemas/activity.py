@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from cluster_core.common.reports import activity
+from cluster_core.common.types import IsolationLevel
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import InstantText, JsonValue, ResponseModel
 
@@ -26,6 +27,7 @@ class RunningTransaction(ResponseModel):
     waited_ms: int = 0
     statement_lock_count: int = 0
     statement_waited_ms: int = 0
+    isolation: IsolationLevel = "serializable"
 
 
 class RunningTransactions(ResponseModel):

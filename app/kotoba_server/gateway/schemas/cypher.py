@@ -102,6 +102,13 @@ class BeginRequest(RequestModel):
             "The server's `cypher_timeout_ms_max` caps it."
         ),
     ] = None
+    metadata: Annotated[
+        dict[str, Any] | None,
+        Field(
+            description="Shown in the list of running transactions. The key `kotoba.isolation` "
+            "chooses the isolation level: `serializable` or `read-committed`."
+        ),
+    ] = None
 
 
 class CommitRequest(RequestModel):

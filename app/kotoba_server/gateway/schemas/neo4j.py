@@ -40,6 +40,13 @@ class Neo4jQuery(_Model):
     max_execution_time: Annotated[int | None, Field(ge=0, lt=1 << 31, description="Seconds.")] = (
         None
     )
+    tx_metadata: Annotated[
+        _Object | None,
+        Field(
+            description="Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the "
+            "isolation level: `serializable` or `read-committed`."
+        ),
+    ] = None
     impersonated_user: Annotated[str | None, Field(description="Not supported.")] = None
 
 

@@ -13,7 +13,7 @@ import { number } from "../parts.js";
 import { poll } from "../poll.js";
 
 const EVERY_MS = 1_000;
-const COLUMNS = ["Statement", "Server", "Client", "State"];
+const COLUMNS = ["Statement", "Server", "Client", "Isolation", "State"];
 const MEASURES = ["Time", "Waited", "Locks", "Read", "Changes"];
 
 export function Running() {
@@ -88,7 +88,12 @@ function ShortId({ id }: { id: string }) {
 
 function Row({ transaction, onStop }: { transaction: RunningTransaction; onStop: () => void }) {
   const { id, statement, server, username, protocol, client_address, state } = transaction;
-  const { blocked_by = [], lock_count = 0, waited_ms = 0 } = transaction;
+  const {
+    blocked_by = [],
+    lock_count = 0,
+    waited_ms = 0,
+    isolation = "serializable",
+  } = transaction;
   const isBlocked = blocked_by.length > 0 && state !== "terminated";
   return (
     <tr>
@@ -100,6 +105,7 @@ function Row({ transaction, onStop }: { transaction: RunningTransaction; onStop:
       </th>
       <td>{server}</td>
       <td>{[username, protocol, client_address].filter(Boolean).join(" · ")}</td>
+      <td>{isolation}</td>
       <td>
         {isBlocked ? <span class="wrong">blocked by</span> : state}
         {isBlocked && blocked_by.map((blocker) => <ShortId key={blocker} id={blocker} />)}

@@ -52,7 +52,7 @@ from cluster_core.txn.claims.claimant import Claimant
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
     from cluster_core.cypher.statements import Statement
 
-__all__ = ["Activity", "ActivityRegistry", "timed_out"]
+__all__ = ["Activity", "ActivityRegistry", "abridged_map", "timed_out"]
 
 log = logging.getLogger("kotoba.slow_statements")
 
@@ -344,7 +344,7 @@ class Activity:
             protocol=client.protocol,
             client_address="{}:{}".format(*client.address) if client.address else "",
             connection_id=client.connection_id,
-            metadata=_abridged_map(client.metadata or {}),
+            metadata=abridged_map(client.metadata or {}),
             state=self._state(),
             details=self.details,
             started_at=self._instant(self._began_s),
@@ -363,6 +363,7 @@ class Activity:
             waited_ms=int(1000 * waited_s),
             statement_lock_count=max(0, lock_count - count_before) if statement else 0,
             statement_waited_ms=int(1000 * max(0, waited_s - waited_before_s)) if statement else 0,
+            isolation=self.isolation,
         )
 
     def _claimants(self) -> list[Claimant]:
@@ -410,14 +411,15 @@ def _abridged_statement(text: str) -> str:
 
 
 def _shown_parameters(statement: Statement) -> dict[str, Any]:
-    shown = _abridged_map(statement.parameters)
+    shown = abridged_map(statement.parameters)
     is_secret = statement.program.requirements.command or password_offset(
         statement.text[:STATEMENT_CHARACTERS_MAX]
     )
     return dict.fromkeys(shown, REDACTED) if is_secret else shown
 
 
-def _abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
+def abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return as much of parameters or metadata as is reported."""
     return {
         _abridged(name, VALUE_CHARACTERS_MAX): _abridged_value(value)
         for name, value in islice(values.items(), VALUES_MAX)
