@@ -110,9 +110,9 @@ def validate_entries(
     if _has_dropped_index(evaluation, read_set):
         raise Outdated("a unique index that the statement read is no longer maintained")
     if evaluation.is_written_after(read_set.since):
-        matcher = ReadSetMatcher(read_set)
-        _require_untouched(evaluation, matcher, _newer_entries(evaluation, read_set, is_unlocked))
-        _require_untouched(evaluation, matcher, _newer_in_flight(evaluation, read_set, is_unlocked))
+        for find in (_newer_entries, _newer_in_flight):
+            if newer := find(evaluation, read_set, is_unlocked):
+                _require_untouched(evaluation, ReadSetMatcher(read_set), newer)
 
 
 async def validate_locked_predicates(

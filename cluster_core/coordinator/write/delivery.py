@@ -154,6 +154,8 @@ class Delivery:
             node = None
             try:
                 node = await self._router.leader_for_client(group, min(deadline, within(outage_s)))
+                if item.answer is not None:  # a statement waits at its own server, with its claims
+                    return await self._send(node, item, deadline, may_wait=False)
                 return await self._transact_at(node, item, deadline)
             except (NoLeader, OutcomeUnknown, Unavailable) as error:
                 unsure = unsure or isinstance(error, OutcomeUnknown)
@@ -180,8 +182,8 @@ class Delivery:
         try:
             return await self._send(node, item, deadline, may_wait=False)
         except Outdated as error:
-            if item.answer is not None or not is_blocked(error):
-                raise  # a statement waits at its own server, which has its claims
+            if not is_blocked(error):
+                raise
         with waiting_for_locks(len(item.operations)):
             return await self._send(node, item, deadline, may_wait=True)
 

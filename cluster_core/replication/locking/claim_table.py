@@ -147,7 +147,7 @@ class ClaimTable:
         self.holders: Final[dict[int, Holder]] = {}
         self._locked: dict[bytes, Holder] = {}
         self._reserving: dict[Holder, None] = {}
-        self._writing: dict[bytes, dict[Holder, None]] = {}
+        self.writing: Final[dict[bytes, dict[Holder, None]]] = {}
         """The holders that write each key without a lock."""
         self._queue: list[Holder] = []
         self._promotions = count(0, -1)
@@ -160,8 +160,10 @@ class ClaimTable:
         locked, own = self._locked, self.holders.get(owner)
         if locked and any(locked[key] is not own for key in locked.keys() & covering_keys(writes)):
             return True
-        others = (holder for holder in self._reserving if holder is not own)
-        return any(holder.reserves(writes, before, detaches=detaches) for holder in others)
+        for holder in self._reserving:
+            if holder is not own and holder.reserves(writes, before, detaches=detaches):
+                return True
+        return False
 
     def has_held(self, owner: int, locks: Iterable[bytes]) -> bool:
         """Return True if ``owner`` has ``locks``, and no change of leader has interrupted them."""
@@ -180,14 +182,14 @@ class ClaimTable:
         relies on its locks is adding to them."""
         lists = (
             prefix(group_of_key(key), keys.entity_id(key))
-            for key, value in (writes if self._writing else ())
+            for key, value in writes
             if not value and keys.is_entity(key)
             for prefix in (keys.out_prefix, keys.in_prefix)
         )
         return [
             key
             for key in lists
-            if any(_relies(holder, besides=owner) for holder in self._writing.get(key, ()))
+            if any(_relies(holder, besides=owner) for holder in self.writing.get(key, ()))
         ]
 
     def last_commit(self, locks: Iterable[bytes]) -> Timestamp:
@@ -288,7 +290,7 @@ class ClaimTable:
         suspects: Iterable[Holder] = self.holders.values()
         if not wanted.is_reservation:
             lockers = filter(None, map(self._locked.get, chain(wanted.locks, wanted.writes)))
-            writers = filter(None, map(self._writing.get, wanted.locks if self._writing else ()))
+            writers = filter(None, map(self.writing.get, wanted.locks if self.writing else ()))
             suspects = dict.fromkeys(chain(lockers, self._reserving, *writers))
         for other in suspects:
             for claim in (other.kept, other.granted) if other is not holder else ():
@@ -345,16 +347,16 @@ class ClaimTable:
             self._reserving[holder] = None
             holder.forget_matchers()
         for key in claim.writes:
-            self._writing.setdefault(key, {})[holder] = None
+            self.writing.setdefault(key, {})[holder] = None
 
     def _unindex(self, holder: Holder) -> None:
         for key in _locks_of(holder):
             self._locked.pop(key, None)
         self._reserving.pop(holder, None)
         for key in holder.kept.writes | holder.granted.writes:
-            del (writers := self._writing[key])[holder]
+            del (writers := self.writing[key])[holder]
             if not writers:
-                del self._writing[key]
+                del self.writing[key]
         holder.forget_matchers()
         holder.wake()
 

@@ -238,7 +238,9 @@ class ClaimLeader:
             await time_slice.yield_if_used_up()
             time_slice.work += len(read_set.entries) + len(read_set.lists)
             _, evaluation = self._router.leading(group)
-            while intent := _obstacle(evaluation, read_set, holder.owner):
+            while evaluation.is_writing and (
+                intent := _obstacle(evaluation, read_set, holder.owner)
+            ):
                 if not await _wait(evaluation.locks.released(intent.locks[0][0]), until):
                     return _Drain.UNFINISHED
                 _, evaluation = self._router.leading(group)
@@ -278,7 +280,7 @@ def _obstacle(evaluation: Evaluation, claimed: ReadSet, owner: ClaimOwner) -> In
     """Return an intent that was prepared before a grant, and that the grant must wait out."""
     if owner.relies_on_locks and (intent := committing_holder(evaluation, claimed.entries)):
         return intent
-    return conflicting_writer(evaluation, claimed) if evaluation.is_writing else None
+    return conflicting_writer(evaluation, claimed)
 
 
 async def _wait(future: asyncio.Future[None], until: float) -> bool:

@@ -41,7 +41,7 @@ def require_unclaimed(
     """
     if not claims.holders:
         return
-    if lists := claims.lists_being_extended(writes, owner):
+    if claims.writing and (lists := claims.lists_being_extended(writes, owner)):
         raise _blocked(Claim(locks=dict.fromkeys(lists)))
     if claims.blocks(writes, evaluation.record, owner, detaches=bool(detach)):
         claim = claim_of_writes(writes, evaluation.record)

@@ -44,6 +44,7 @@ ELEMENTS_PER_TURN: Final = 400
 
 _KINDS: Final = (VERTEX, EDGE)
 _ID: Final = attrgetter("id")
+_IS_NEW: Final = attrgetter("is_new")
 _TYPE: Final = attrgetter("type")
 
 
@@ -94,11 +95,11 @@ class ClaimBuilder:
 
         A search of all nodes does not count. It mostly stands for an id that was not found.
         """
-        new = [image for image in claim.images if image.is_new]
-        searches = self._tracker.searches() if new else ()
+        if not (new := list(filter(_IS_NEW, claim.images))):
+            return []
         return [
             search
-            for search in searches
+            for search in self._tracker.searches()
             if (search.labels or search.ranges) and any(image.may_match(search) for image in new)
         ]
 

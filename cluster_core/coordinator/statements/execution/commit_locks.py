@@ -43,8 +43,6 @@ def listing_locks(
     by_partition = defaultdict[Partition, list[bytes]](list)
     for key in locks:
         by_partition[partition_of_group(group_of_key(key))].append(key)
-    if not by_partition:
-        return read_sets
     listing = dict(read_sets)
     for partition, own in by_partition.items():
         read_set = listing.get(partition) or ReadSet(since)

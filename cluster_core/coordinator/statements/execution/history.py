@@ -22,7 +22,7 @@ from cluster_core.coordinator.statements.execution.retry import ISOLATION_ADVICE
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import parts_of
 from cluster_core.coordinator.statements.results import are_scalars, encode_rows
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.sizes import ITEM_BYTES, scalars_weight, weight
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import Conflict, RequestError, TooLarge
@@ -61,17 +61,23 @@ class Observation:
 
     async def add(self, part: CypherResult, *, is_last: bool, rows_max: int | None = None) -> None:
         rows = part.rows if rows_max is None else part.rows[: rows_max - self.row_count]
+        if part.size_bytes >= ITEMS_PER_TURN * ITEM_BYTES:
+            await self._add_in_steps(rows)
+        elif rows:
+            self._hash.update(b"".join(encode_rows(rows)))
+        self.row_count, self.elapsed_ms = self.row_count + len(rows), part.elapsed_ms
+        if is_last:
+            self.is_complete, self.has_written = True, part.operations != _NO_EFFECTS
+            summary = part.columns, part.effects, part.operations, part.bound
+            self._hash.update(encode_message(summary))
+
+    async def _add_in_steps(self, rows: list[list[Datum]]) -> None:
         unpaused_bytes = 0
         for piece in _pieces(rows):
             self._hash.update(piece)
             if (unpaused_bytes := unpaused_bytes + len(piece)) > BYTES_PER_TURN:
                 unpaused_bytes = 0
                 await give_way()
-        self.row_count, self.elapsed_ms = self.row_count + len(rows), part.elapsed_ms
-        if is_last:
-            self.is_complete, self.has_written = True, part.operations != _NO_EFFECTS
-            summary = part.columns, part.effects, part.operations, part.bound
-            self._hash.update(encode_message(summary))
 
     def equals(self, other: Observation) -> bool:
         return self._hash.digest() == other._hash.digest()
@@ -113,7 +119,9 @@ class History:
         """
         if statement.program.access == "schema" or not self.is_intact:
             return None
-        if not store.is_repeatable or (size := await _size_of(statement.parameters)) is None:
+        if (size := scalars_weight([*statement.parameters.values()])) is None:
+            size = await _size_of(statement.parameters)
+        if size is None or not store.is_repeatable:
             self.drop()
             return None
         observed, is_streamed = Observation(), result.rest is not None

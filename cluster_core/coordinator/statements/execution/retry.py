@@ -397,7 +397,7 @@ class RetryLoop:
         else:  # operations do not say which versions they assume
             changes, usage = 0, None
         read_set = reader.read_tracker.read_set(reader.timestamp, changes, usage)
-        if store.changes.superseded or store.changes.locked or self.locks.owner:
+        if store.changes.superseded or store.changes.locked or self.locks.relies_on_locks:
             read_set = self.locks.with_locks(read_set, store, item)
         sent, limits = (
             replace(sent, read_set=read_set, owner=self.locks.owner),

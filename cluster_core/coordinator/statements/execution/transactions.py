@@ -213,14 +213,16 @@ class OpenTransaction:
     async def commit(self) -> Timestamp:
         self._require_open()
         self._close()  # the transaction ends whatever the outcome
-        isolation = self._isolation
+        isolation, deadline = self._isolation, self._step()
         try:
             isolation.locks.begin_statement(is_commit=True)
-            await isolation.locks.require_held(self._step())
+            if self._context.limits.lock_waits == "hold":
+                await isolation.locks.require_held(deadline)
+                deadline = self._step()
             if isolation.store.changes.touched:
-                timestamp = await self._commit_changes()
+                timestamp = await self._commit_changes(deadline)
             else:
-                timestamp = await isolation.end_without_changes(self._step())
+                timestamp = await isolation.end_without_changes(deadline)
         except Conflict:
             await self._prepare_retry()
             raise
@@ -229,14 +231,14 @@ class OpenTransaction:
             self._activity.end()
         return max(timestamp, self._session) or self._context.clock.latest
 
-    async def _commit_changes(self) -> Timestamp:
+    async def _commit_changes(self, deadline: float) -> Timestamp:
         steady_s, latest = self._context.reads.steady_s, self._activity.usage
         assert latest is not None
         usage, began_s, has_failed = Usage(COMMIT, latest.now_ms, steady_s), steady_s(), True
         usage.attempts = 1
         try:
             with self._admission.statement(self._activity):
-                timestamp = await usage.timed(self._isolation.commit(self._step(), usage))
+                timestamp = await usage.timed(self._isolation.commit(deadline, usage))
             has_failed = False
         finally:
             self._activity.record(usage, steady_s() - began_s, has_failed=has_failed)

@@ -86,7 +86,8 @@ class WriteLocks:
 
     failures = 0
     """The failed attempts of the current statement or commit that lost claims do not explain."""
-    _relies_on_locks = False
+    relies_on_locks = False
+    """As in ``ClaimOwner``."""
     _claimant: Claimant | None = None
     _builder: ClaimBuilder | None = None
     _precaution: Precaution | None = None
@@ -152,7 +153,8 @@ class WriteLocks:
         self, read_sets: ReadSets, store: SnapshotStore, item: TransactionItem
     ) -> ReadSets:
         """Return the read sets of a commit, with the locks that none of its writes stands for."""
-        locks = unwritten_locks(store, item, self._context.router.partitions)
+        if not (locks := unwritten_locks(store, item, self._context.router.partitions)):
+            return read_sets
         return listing_locks(read_sets, locks, store.snapshot_reader.timestamp, needs_claims=False)
 
     async def require_held(self, deadline: float) -> None:
@@ -220,8 +222,8 @@ class WriteLocks:
         claim = await builder.build(
             Extent.READS if reserves else Extent.LOCKS, is_early_reservation=not must_reserve
         )
-        missed = builder.missed_searches(claim) if may_reserve else []
-        merged = [search for search in missed if _is_like_merge(search, store)]
+        missed = builder.missed_searches(claim) if may_reserve and claim.images else []
+        merged = missed and [search for search in missed if _is_like_merge(search, store)]
         if missed and is_worthwhile and not reserves:
             claim.add(await builder.build(Extent.READS))
         elif merged and not reserves:
@@ -316,7 +318,7 @@ class WriteLocks:
     def _begin(self) -> Claimant:
         if self._claimant is None:
             self._claimant = self._context.claimants.begin(
-                self._activity.number, relies_on_locks=self._relies_on_locks
+                self._activity.number, relies_on_locks=self.relies_on_locks
             )
             self._activity.claimant, self._losses = self._claimant, 0
         return self._claimant

@@ -101,7 +101,7 @@ class ReadTracker:
         self._list_labels: dict[str | None, None] = {}
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
-        self._recent: set[_Shape] = set()
+        self.recent: Final[set[_Shape]] = set()
         """The shapes that the current statement has searched."""
         self._deferred: list[Callable[[int], None]] = []
         self.has_missed_key = False
@@ -143,16 +143,13 @@ class ReadTracker:
             for (kind, labels, _), ranges in self._predicates.items()
         ]
 
-    def begin_statement(self) -> None:
-        self._recent.clear()
-
     @property
     def has_recent_search(self) -> bool:
-        return bool(self._recent or self._deferred)
+        return bool(self.recent or self._deferred)
 
     def is_recent(self, search: PredicateRead) -> bool:
         """Return True if the current statement has contributed to one of :meth:`searches`."""
-        return (search.kind, search.labels, tuple(search.ranges)) in self._recent
+        return (search.kind, search.labels, tuple(search.ranges)) in self.recent
 
     def searched_names(self) -> list[str]:
         return sorted({name for _, _, names in self._predicates for name in names})
@@ -263,7 +260,7 @@ class ReadTracker:
             self._add_predicate(kind, labels, dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX)))
 
     def _add_predicate(self, kind: int, labels: tuple[str, ...], ranges: dict[str, Ranges]) -> None:
-        self._recent.add(shape := (kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)))
+        self.recent.add(shape := (kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)))
         known = self._predicates.setdefault(shape, {})
         for name, wanted in ranges.items():
             known[name] = covering([*known.get(name, ()), *wanted])
@@ -352,9 +349,9 @@ class ReadTracker:
             return found[partition]
 
         for entries in self._entries.values():
-            for group, user_keys in entries.by_group().items():
+            for group, user_keys in entries.by_group().items() if entries.listed else ():
                 of(_partition_in(group)).entries.extend(user_keys)
-        for group, prefixes in self._lists.by_group().items():
+        for group, prefixes in self._lists.by_group().items() if self._lists.listed else ():
             of(_partition_in(group)).lists.extend(prefixes)
         if predicates:
             only_predicates = ReadSet(since, [], [], predicates, usage)

@@ -182,7 +182,7 @@ class SnapshotReader:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
         if self.read_tracker is not None:
-            self.read_tracker.begin_statement()
+            self.read_tracker.recent.clear()
 
     def release_memory(self) -> None:
         """Return the memory of the current statement's records in flight."""

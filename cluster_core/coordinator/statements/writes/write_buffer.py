@@ -499,9 +499,10 @@ class WriteBuffer:
 
     # The end of a statement.
 
-    def changed(self) -> list[Element]:
-        """The elements that the current statement has created or changed, and not deleted."""
-        changed = map(self.touched.__getitem__, self._before)
+    def changed(self, *, since_start: bool = False) -> list[Element]:
+        """The elements that the current statement, or else any since the start of the transaction,
+        has created or changed, and not deleted."""
+        changed = map(self.touched.__getitem__, self.touched if since_start else self._before)
         return [one for one in changed if not one.deleted]
 
     async def count_into(self, counters: Counters) -> None:

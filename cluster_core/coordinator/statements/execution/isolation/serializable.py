@@ -63,7 +63,8 @@ class Serializable(Isolation):
 
     def close(self) -> None:
         super().close()
-        self._forget_stale_lock()
+        if self._stale_lock is not None:
+            self._stale_lock.close()
         self._history.drop()
 
     # Statements.

@@ -42,7 +42,7 @@ __all__ = ["StatementLocks"]
 class StatementLocks(WriteLocks):
     """The claims of one read committed transaction."""
 
-    _relies_on_locks = True
+    relies_on_locks = True
 
     def __init__(self, context: StatementContext, activity: Activity) -> None:
         super().__init__(context, activity)

@@ -88,10 +88,9 @@ class StoreWrites(StoreReads):
         reader, catalog, changed = (
             self.snapshot_reader,
             self._context.indexes,
-            self.changes.changed(),
+            self.changes.changed(since_start=self._checks is None),
         )
-        if self._checks is None:  # also after a statement was undone
-            changed = [element for element in self.changes.touched.values() if not element.deleted]
+        if self._checks is None:
             self._checks = (
                 UniquenessCheck(reader, self.changes, self.digest_of),
                 self.edge_uniqueness(),
