@@ -166,11 +166,14 @@ class ClaimTable:
         return False
 
     def has_held(self, owner: int, locks: Iterable[bytes]) -> bool:
-        """Return True if ``owner`` has ``locks``, and no change of leader has interrupted them."""
+        """Return True if ``owner`` has held one of ``locks`` without a change of leader.
+
+        The locks of one partition are lost together. Others may be covered by a lock on a label.
+        """
         holder = self.holders.get(owner)
         if holder is None or holder.is_broken:
             return False
-        return all(self._locked.get(key) is holder for key in locks)
+        return any(self._locked.get(key) is holder for key in locks)
 
     def relied_on(self, locks: Iterable[bytes], owner: int) -> list[bytes]:
         """Return those of ``locks`` that another than ``owner`` holds, and relies on."""
@@ -269,6 +272,7 @@ class ClaimTable:
         """Note that this server no longer leads ``group``, and wake all waiters."""
         for holder in self.holders.values():
             holder.is_broken |= group in map(group_of_key, _locks_of(holder))
+            holder.is_broken |= holder.owner.relies_on_locks and holder in self._reserving
             holder.wake()
 
     def blockers(self, holder: Holder) -> list[Blocker]:

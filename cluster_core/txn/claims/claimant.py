@@ -288,16 +288,20 @@ class Claimant:
                 self._patience_s -= waited_s
                 self._claimants.metrics.end_wait(waited_s)
 
-    async def require_held(self, deadline: float) -> None:
-        """Under ``hold``, raise Conflict unless the locks have been held since they were shown."""
-        if self._yields or not self._has_shown_locks:
-            return
+    async def confirm(self, deadline: float) -> None:
+        """Note a loss unless each leader, confirmed by a quorum, still has the claims."""
         try:
             for node in list(self._requester.asked):
                 request = self._requester.request(node, self._statement, Claim(), confirms=True)
                 await self._requester.send(node, request, deadline)
         except (NoLeader, OutcomeUnknown, Unavailable):
             self._note_loss()
+
+    async def require_held(self, deadline: float) -> None:
+        """Under ``hold``, raise Conflict unless the locks have been held since they were shown."""
+        if self._yields or not self._has_shown_locks:
+            return
+        await self.confirm(deadline)
         if self.has_lost_locks:
             raise Conflict(
                 "this transaction lost its locks when a partition's leader changed or could not "

@@ -56,11 +56,10 @@ def require_unclaimed(
 
 def require_locks(claims: ClaimTable, read_set: ReadSet, owner: int) -> None:
     """Raise Outdated unless the locks of ``read_set`` allow ``owner`` to prepare."""
-    if not read_set.needs_claims:
-        if taken := claims.relied_on(read_set.locks, owner):
-            raise _blocked(Claim(locks=dict.fromkeys(taken)))
-    elif not claims.has_held(owner, read_set.locks):
+    if read_set.needs_claims and not claims.has_held(owner, read_set.locks):
         raise lost_lock()
+    if taken := claims.relied_on(read_set.locks, owner):
+        raise _blocked(Claim(locks=dict.fromkeys(taken)))
 
 
 def lost_lock() -> Outdated:

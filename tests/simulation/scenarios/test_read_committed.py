@@ -259,11 +259,18 @@ def test_a_preempted_transaction_fails_at_its_next_statement_if_its_change_is_ou
 def test_a_statement_with_too_many_keys_locks_their_label(monkeypatch):
     for module in (claim_builder, statement_claims):
         monkeypatch.setattr(module, "LOCKED_MAX", 3)
+    monkeypatch.setattr(statement_claims, "CHANGES_MAX", 1)
 
     async def scenario(world):
-        _, ((node, _), (other, _), _) = await prepared(world)
+        _, ((node, y), (other, x), _) = await prepared(world)
         await cypher(node, "UNWIND range(1, 5) AS id CREATE (:Row {id: id, n: 0})")
         session = session_at(node)
+        await session.run(INCREMENT, x=y)
+        await session.run(READ, x=x)
+        await update(other, x, n=1)
+        await session.run("UNWIND range(1, 5) AS id CREATE (:Log)")
+        await session.run(READ, x=x)
+        await asyncio.wait_for(update(other, x, n=2), 0.2)
         await session.run("MATCH (r:Row) SET r.n = r.n + 1")
         await session.run("MATCH (r:Row {id: 1}) SET r.n = r.n + 1")
         await asyncio.wait_for(execute(other, CreateNode(("Other",), {})), 0.2)
@@ -282,6 +289,75 @@ def test_a_read_lock_holds_back_writers_until_the_end():
         await session.run(f"{X} CALL apoc.lock.read.nodes([x]) RETURN x.n", x=x)
         await session.run(INCREMENT, x=y)
         written = await waiting(update(other, x, n=1), 1)
+        await session.commit()
+        await written
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("has_further_statement", [False, True])
+@pytest.mark.parametrize("is_noticed", [False, True])
+def test_no_relationship_dangles_if_its_claim_is_lost(is_noticed, has_further_statement):
+    async def scenario(world):
+        _, ((node, y), (other, x), _) = await prepared(world)
+        linker = session_at(node)
+        await linker.run(LINK, x=x)
+        if is_noticed:
+            await asyncio.sleep(IDLE_S)
+        else:
+            table = other.database.router.scope.claims
+            table.release(*table.holders)
+        await execute(other, DeleteNode(x, detach=True))
+
+        async def finish():
+            if has_further_statement:
+                await linker.run(READ, x=y)
+            await linker.commit()
+
+        assert "deleted an end" in (await outcome_of(finish())).detail
+        assert await cypher(node, "MATCH ()-[r]->() RETURN count(r)") == [[0]]
+
+    play(1, scenario)
+
+
+def test_a_merge_outlasts_more_unrelated_writes_than_a_validation_examines():
+    async def scenario(world):
+        _, ((node, y), (other, _), _) = await prepared(world)
+        session = session_at(node)
+        await session.run("MERGE (:Tag {plain: 1})")
+        await session.run(READ, x=y)
+        await cypher(other, "UNWIND range(1, 100) AS i CREATE (:Log)")
+        await session.commit()
+
+    limits = replace(SIM_CONFIG.limits, validated_changes_max=5)
+    play(1, scenario, config=replace(SIM_CONFIG, limits=limits))
+
+
+def test_the_deletion_of_a_hub_waits_for_a_change_of_its_relationship():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        hub = cid_text(x)
+        await cypher(node, f"{X} UNWIND range(1, 9) AS i CREATE (x)-[:T {{i: i}}]->()", x=hub)
+        session = session_at(node)
+        await session.run("MATCH ()-[r:T {i: 9}]->() SET r.seen = true")
+        deleted = await waiting(cypher(other, f"{X} DETACH DELETE x", x=hub), 1)
+        await session.commit()
+        await deleted
+
+    limits = replace(SIM_CONFIG.limits, transaction_detach_edges_max=1)
+    play(1, scenario, config=replace(SIM_CONFIG, limits=limits))
+
+
+def test_a_lock_that_was_lost_can_be_taken_again():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        session, lock = session_at(node), f"{X} CALL apoc.lock.nodes([x]) FINISH"
+        await session.run(lock, x=x)
+        await asyncio.sleep(IDLE_S)
+        await update(other, x, n=1)
+        await asyncio.sleep(0.1)
+        await session.run(lock, x=x)
+        written = await waiting(update(other, x, n=2))
         await session.commit()
         await written
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import chain
 
 from msgspec.structs import replace
 
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.types import Partition, Timestamp, partition_of_group
+from cluster_core.common.types import GroupId, Partition, Timestamp, partition_of_group
 from cluster_core.coordinator.statements.execution.claim_builder import entity_keys
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.graph.evaluation.read_set import ReadSet
@@ -37,14 +37,15 @@ def unwritten_locks(
 
 
 def listing_locks(
-    read_sets: ReadSets, locks: Iterable[bytes], since: Timestamp, *, needs_claims: bool
+    read_sets: ReadSets, locks: Iterable[bytes], since: Timestamp, witnesses: Collection[bytes] = ()
 ) -> ReadSets:
-    """Return ``read_sets`` with ``locks``, each in its partition."""
-    by_partition = defaultdict[Partition, list[bytes]](list)
-    for key in locks:
-        by_partition[partition_of_group(group_of_key(key))].append(key)
-    listing = dict(read_sets)
-    for partition, own in by_partition.items():
-        read_set = listing.get(partition) or ReadSet(since)
-        listing[partition] = replace(read_set, locks=own, needs_claims=needs_claims)
+    """Return ``read_sets`` with ``locks``, each in its partition. Where one of ``witnesses`` is,
+    the leader must confirm that it has held the transaction's locks throughout."""
+    by_group = defaultdict[GroupId, list[bytes]](list)
+    for key in dict.fromkeys(chain(witnesses, locks)):
+        by_group[group_of_key(key)].append(key)
+    listing, witnessed = dict(read_sets), set(map(group_of_key, witnesses))
+    for group, own in by_group.items():
+        read_set = listing.get(partition := partition_of_group(group)) or ReadSet(since)
+        listing[partition] = replace(read_set, locks=own, needs_claims=group in witnessed)
     return list(listing.items())

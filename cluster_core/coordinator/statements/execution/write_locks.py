@@ -155,7 +155,7 @@ class WriteLocks:
         """Return the read sets of a commit, with the locks that none of its writes stands for."""
         if not (locks := unwritten_locks(store, item, self._context.router.partitions)):
             return read_sets
-        return listing_locks(read_sets, locks, store.snapshot_reader.timestamp, needs_claims=False)
+        return listing_locks(read_sets, locks, store.snapshot_reader.timestamp)
 
     async def require_held(self, deadline: float) -> None:
         if self._claimant is not None:

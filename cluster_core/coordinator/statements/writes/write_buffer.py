@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import chain, compress, count, filterfalse, islice, repeat
+from itertools import chain, compress, count, filterfalse, repeat
 from operator import add, attrgetter
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
@@ -103,6 +103,8 @@ class _Savepoint(NamedTuple):
     deleted_hubs: frozenset[EntityId]
     earlier_states: dict[bytes, _State | None]
     """Filled by the next statement, for each element that it changes."""
+    newly_locked: dict[bytes, Element]
+    """What the next statement locks, perhaps again."""
 
 
 class WriteBuffer:
@@ -321,6 +323,8 @@ class WriteBuffer:
             self.has_read_locks |= is_shared
             if not is_shared:
                 self.locked[identity_of(element)] = element
+                if self._savepoint is not None:
+                    self._savepoint.newly_locked[identity_of(element)] = element
 
     @property
     def assigned(self) -> NodeUsage | None:
@@ -528,13 +532,13 @@ class WriteBuffer:
 
     def set_savepoint(self) -> None:
         sizes = len(self.touched), len(self.detached), len(self.superseded), len(self.locked)
-        self._savepoint = _Savepoint(*sizes, frozenset(self.deleted_hubs), {})
+        self._savepoint = _Savepoint(*sizes, frozenset(self.deleted_hubs), {}, {})
 
     def since_savepoint(self) -> list[Element]:
         """Return the elements that the finished statement has changed or locked."""
         savepoint = self._savepoint
         assert savepoint is not None
-        locked = islice(reversed(self.locked.values()), len(self.locked) - savepoint.locked)
+        locked = savepoint.newly_locked.values()
         return [*map(self.touched.__getitem__, savepoint.earlier_states), *locked]
 
     async def undo_statement(self) -> None:

@@ -6,10 +6,11 @@ sees only the last run. So ``SET n.x = n.x + 1`` loses no update, and no stateme
 
 Locks are only in memory, and safety must not rest on them. The commit therefore checks:
 
-1. **Bases.** Each changed element still has the record on which its change is based, and no deleted
-   node has got a relationship (``store/statement_snapshots.py``).
+1. **Bases.** Each changed element still has the record on which its change is based, no deleted
+   node has got a relationship, and no new one has lost an end (``store/statement_snapshots.py``).
 2. **Guards.** What ``MERGE`` has searched without a match, and what ``apoc.lock.read`` covers, has
-   not changed since its statement.
+   not changed. The leaders confirm that it has stayed reserved until the last snapshot, or else it
+   is validated from its own. From the last snapshot on, it is in the commit's read set.
 3. **Locks.** A lock may protect other data: a client locks a list, reads its tail, and appends. So
    each partition checks as it prepares that the locks have been held throughout
    (``txn/claims/write_check.py``). If one was lost, all reads since the first lock are validated
@@ -41,6 +42,8 @@ from cluster_core.replication.router import RETRY_DELAY_S
 
 __all__ = ["ReadCommitted"]
 
+RECHECKED_MAX: Final = 1_000
+"""After a loss of claims, so many changes are checked before each statement, and more only once."""
 STATEMENTS_PER_ROUND: Final = 16
 """A leader validates its share of a round in one turn."""
 STATEMENT_BYTES: Final = 2_048
@@ -64,6 +67,7 @@ class ReadCommitted(Isolation):
     def __init__(self, scope: TransactionScope) -> None:
         super().__init__(scope)
         self.locks = StatementLocks(scope.context, scope.activity)
+        self._checked_losses = 0
         self._guards: list[_Reads] = []
         self._reads_under_locks: list[_Reads] | None = []
         """None if they did not fit the transaction's memory."""
@@ -110,11 +114,12 @@ class ReadCommitted(Isolation):
             self.store.report_to(self._activity)
             return
         await self.store.advance(self.locks.floor)
-        if self.locks.has_lost_claims:  # the new snapshot may contradict the changes
+        losses, is_small = self.locks.losses, len(self.store.changes.touched) <= RECHECKED_MAX
+        if losses > (0 if is_small else self._checked_losses):
+            self._checked_losses = losses
             self.store.snapshot_reader.begin(deadline)
             try:
-                await self.store.require_same_bases()
-                await self.store.require_live_ends()
+                await self.store.require_same_bases()  # or the statement would see a mixture
             except Outdated as error:
                 raise self._conflict(error) from None
             self.store.snapshot_reader.track_anew()
@@ -174,15 +179,17 @@ class ReadCommitted(Isolation):
         if self.locks.owner:
             await store.snapshot_reader.point()
         await store.require_same_bases()
+        since = store.snapshot_reader.timestamp
+        if any(guard.since < since for guard in required):
+            await self.locks.confirm(deadline)
         self.locks.must_be_held &= self.locks.are_intact
         if not self.locks.must_be_held:
             if self._reads_under_locks is None:
                 raise Outdated("the reads under a lost lock are not known")
             required = [*required, *self._reads_under_locks]
-        since = store.snapshot_reader.timestamp
-        older = [reads for reads in required if reads.since < since]
-        for statements in in_chunks(older, STATEMENTS_PER_ROUND):
-            await self._validate(statements, deadline)
+            older = [reads for reads in required if reads.since < since]
+            for statements in in_chunks(older, STATEMENTS_PER_ROUND):
+                await self._validate(statements, deadline)
         tracker = await store.track_only_changes()
         for reads in required:
             tracker.merge(reads.tracker.exported(LISTED_MAX))
@@ -206,5 +213,5 @@ class ReadCommitted(Isolation):
                 return
 
     def _conflict(self, cause: Outdated | NameTaken) -> Conflict:
-        has_lost = self.locks.has_lost_claims or not self.locks.must_be_held
+        has_lost = self.locks.losses or not self.locks.must_be_held
         return conflict(cause, self.locks.loss or ("failover" if has_lost else None))

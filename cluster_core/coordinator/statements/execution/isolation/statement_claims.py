@@ -8,7 +8,7 @@ The statement                  Claims                                   Which ho
 =============================  =======================================  ==========================
 Takes a unique key             A lock on the key                        Another taker
 Deletes a node                 Locks on its two adjacency lists         New relationships of it
-Creates a relationship         The lists of its ends, as a footprint    The deletion of an end
+Writes a relationship          The lists of its ends, as a footprint    The deletion of an end
 Creates what ``MERGE`` missed  A lock on the list, or else the search   A duplicate
 =============================  =======================================  ==========================
 
@@ -26,8 +26,11 @@ from cluster_core.coordinator.statements.execution.claim_builder import (
     entity_keys,
 )
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.cypher.values import Element, Node
+from cluster_core.coordinator.statements.writes.change_index import labels_of
+from cluster_core.coordinator.statements.writes.elements import is_new
+from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.evaluation.node_usage import usage_of
 from cluster_core.graph.indexes.unique import keys_of_each, unique_keys
 from cluster_core.replication.locking.claims import Claim
@@ -48,8 +51,13 @@ class StatementClaimBuilder(ClaimBuilder):
         super().__init__(context, store)
         self._elements: Final = store.changes.since_savepoint()
         self._merges = merges
-        is_full = len(held.locks) + len(held.writes) > HELD_MAX
-        self._count = len(self._elements) + (LOCKED_MAX if is_full else 0)
+        self._count = len(self._elements)
+        if self._count > LOCKED_MAX:
+            self._count = max(sum(map(self._has_keys, self._elements)), CHANGES_MAX + 1)
+        if len(held.locks) + len(held.writes) > HELD_MAX and any(
+            map(self._has_keys, self._elements)
+        ):
+            self._count += LOCKED_MAX
         self.is_escalated: Final = self._count > LOCKED_MAX
         """True if its keys are too many to list."""
         self.merged: Claim | None = None
@@ -77,6 +85,12 @@ class StatementClaimBuilder(ClaimBuilder):
                 claim.add(self.merged)
         return claim
 
+    def _has_keys(self, element: Element) -> bool:
+        if isinstance(element, Relationship):
+            return not (is_new(element.source) and is_new(element.target))
+        unique = self._context.indexes.cache().maintained()[1]
+        return not (is_new(element) and unique.keys().isdisjoint(labels_of(element)))
+
     def _add_locks(self, claim: Claim, stored: list[Element], new: list[Element]) -> None:
         locks = entity_keys(self._context.router.partitions, stored)
         nodes = [element for element in stored + new if type(element) is Node]
@@ -86,6 +100,9 @@ class StatementClaimBuilder(ClaimBuilder):
                 locks += keys.out_prefix(group, node.id), keys.in_prefix(group, node.id)
         locks += self._taken_keys([node for node in nodes if not node.deleted])
         claim.locks.update(dict.fromkeys(locks))
+        for element in stored:  # the deletion of a hub does not list its relationships
+            if type(element) is Relationship:
+                claim.writes.update(dict.fromkeys(self._lists_of(element)))
         if self._merges:
             self._lock_what_was_missed(claim, new)
 

@@ -6,7 +6,10 @@ claim, since its snapshot is later than every grant. Otherwise its reads are val
 grant, and it runs again if that fails.
 
 A run that fails repeatedly reserves its reads, as in ``write_locks.py``, but only until it
-responds. A statement never goes on without its locks: if its turn does not come, it fails.
+responds. After a statement with too many keys to list, all reads stay reserved, because a leader
+cannot tell whom a lock on a whole label has excluded.
+
+A statement never goes on without its locks: if its turn does not come, it fails.
 """
 
 from __future__ import annotations
@@ -54,20 +57,19 @@ class StatementLocks(WriteLocks):
         """True once a statement has responded with a lock."""
         self.must_be_held = True
         """False once the commit validates the reads under the locks instead."""
-        self._merges = self._keeps_reservation = self._has_escalated = False
+        self._merges = self._keeps_reservation = self._has_escalated = self._is_relied_on = False
         self._lasting = Claim()
         self._harmless_losses = 0
-        """The losses of claims before the client saw any lock."""
+        """The losses of claims before any statement relied on one."""
 
     @property
-    def has_lost_claims(self) -> bool:
-        return self._claimant is not None and self._claimant.losses > 0
+    def losses(self) -> int:
+        return 0 if self._claimant is None else self._claimant.losses
 
     @property
     def are_intact(self) -> bool:
-        """False if a lock is known to be lost, or is not on a key that a leader could check."""
-        losses = 0 if self._claimant is None else self._claimant.losses
-        return losses == self._harmless_losses and not self._has_escalated
+        """False if a claim that a statement has responded with is known to be lost."""
+        return self.losses == self._harmless_losses
 
     # Statements.
 
@@ -79,7 +81,9 @@ class StatementLocks(WriteLocks):
         """Take the claims of a finished run. Return True if it may respond."""
         self._merges, self.merged = statement.program.traits.merges, None
         builder = self._builder_of(store)
-        self.has_reserved_reads = store.changes.has_read_locks or builder.is_escalated
+        self.has_reserved_reads = (
+            store.changes.has_read_locks or builder.is_escalated or self._has_escalated
+        )
         store.changes.has_read_locks = False
         claim = await builder.build(Extent.READS if self.has_reserved_reads else Extent.LOCKS)
         if (new := self._beyond_held(self._including(claim, self._held))) is not None:
@@ -128,8 +132,14 @@ class StatementLocks(WriteLocks):
         if has_more and claimed.is_reservation and not self._keeps_reservation:
             claimant.narrow(lasting, [])
         self.has_shown_locks |= bool(claimed.locks or claimed.classes)
+        self._is_relied_on |= self.has_shown_locks or self._keeps_reservation or bool(lasting)
 
     # The commit.
+
+    async def confirm(self, deadline: float) -> None:
+        """Have :attr:`are_intact` tell whether all claims have been held until now."""
+        if self._claimant is not None and self.are_intact:
+            await self._claimant.confirm(deadline)
 
     def with_locks(
         self, read_sets: ReadSets, store: SnapshotStore, item: TransactionItem
@@ -139,10 +149,9 @@ class StatementLocks(WriteLocks):
             return super().with_locks(read_sets, store, item)
         if not self.are_intact:  # since the read set was built
             raise lost_lock()
-        witnesses = {key[: keys.GROUP_BYTES]: key for key in self._held.locks}
+        witnesses = {key[: keys.GROUP_BYTES]: key for key in self._held.locks}.values()
         unwritten = unwritten_locks(store, item, self._context.router.partitions)
-        locks = dict.fromkeys((*unwritten, *witnesses.values()))
-        return listing_locks(read_sets, locks, store.snapshot_reader.timestamp, needs_claims=True)
+        return listing_locks(read_sets, unwritten, store.snapshot_reader.timestamp, witnesses)
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
         """The next attempt to commit shows whether the wait has made it stale."""
@@ -177,6 +186,6 @@ class StatementLocks(WriteLocks):
         """A grant has raised this server's clock above the commit of every earlier holder."""
         is_current = await super()._acquire(claim, since, deadline)
         self._floor = self._context.clock.latest
-        if self._claimant is not None and not self.has_shown_locks:
-            self._harmless_losses = self._claimant.losses
+        if not self._is_relied_on:
+            self._harmless_losses = self.losses
         return is_current

@@ -27,7 +27,8 @@ class StoreSnapshots(StoreWrites):
     _named_count = 0
     _memory = 0, 0
     _older_count = 0
-    """The number of stored elements that were changed on an earlier snapshot than the current."""
+    _older_touched_count = 0
+    """The numbers of stored elements, and of all, that were changed on an earlier snapshot."""
 
     async def advance(self, oldest: Timestamp) -> None:
         """Read a new snapshot from now on, not below ``oldest``, and set a savepoint."""
@@ -42,6 +43,7 @@ class StoreSnapshots(StoreWrites):
         self.changes.set_savepoint()
         self._named_count = 0 if self._cids is None else len(self._cids.named)
         self._memory, self._older_count = self._elements.memory, len(self.changes.superseded)
+        self._older_touched_count = len(self.changes.touched)
 
     async def undo_statement(self, oldest: Timestamp) -> None:
         """Return to the savepoint after a statement has finished, and then :meth:`advance`."""
@@ -54,8 +56,9 @@ class StoreSnapshots(StoreWrites):
     async def require_same_bases(self) -> None:
         """Raise Outdated unless the earlier statements would find the same in this snapshot.
 
-        That is the record of each element that they have changed, and no further relationship of
-        a node that they have deleted. Their locks ensure it, unless those were lost.
+        That is the record of each element that they have changed, no further relationship of a node
+        that they have deleted, and both ends of each new relationship. Their claims ensure it,
+        unless those were lost.
         """
         touched = self.changes.touched
         older = map(touched.__getitem__, list(islice(self.changes.superseded, self._older_count)))
@@ -72,19 +75,20 @@ class StoreSnapshots(StoreWrites):
                 async with aclosing(self.expand(deleted, "both", None, first=1)) as links:
                     if await anext(links, None) is not None:
                         raise changed("changed the relationships of a deleted node")
+        await self._require_live_ends()
 
-    async def require_live_ends(self) -> None:
-        """Raise Outdated if this snapshot lacks an end of a new relationship."""
+    async def _require_live_ends(self) -> None:
         ends = {
             end.id: None
-            for element in self.changes.touched.values()
-            if type(element) is Relationship and is_new(element) and not element.deleted
+            for element in islice(self.changes.touched.values(), self._older_touched_count)
+            if type(element) is Relationship and is_new(element)
             for end in (element.source, element.target)
             if not is_new(end)
         }
         async for names in in_slices(ends, CHUNK):
             if not all(await self.snapshot_reader.entities(VERTEX, names, names)):
                 raise changed("deleted an end of a new relationship")
+            self.snapshot_reader.release_memory()
 
     async def track_only_changes(self) -> ReadTracker:
         """Replace the read set by what the changes themselves rest on.
