@@ -75,6 +75,7 @@ nav:
       - internals/storage.md
       - internals/replication.md
       - internals/transactions.md
+      - internals/concurrency.md
       - internals/reads.md
       - internals/query-engine.md
       - internals/column-cache.md
