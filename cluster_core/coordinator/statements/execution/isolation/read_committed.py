@@ -160,6 +160,8 @@ class ReadCommitted(Isolation):
                 raise self._conflict(error) from None
             try:
                 if (item := await commit_item(self._context, self.store)) is None:
+                    # It may have assigned the very value that a rival for its lock has stored.
+                    await self.locks.require_intact(deadline)
                     return self.store.snapshot_reader.timestamp
                 return (await attempts.commit(self.store, item)).timestamp
             except (Outdated, NameTaken) as error:

@@ -153,6 +153,13 @@ class StatementLocks(WriteLocks):
         unwritten = unwritten_locks(store, item, self._context.router.partitions)
         return listing_locks(read_sets, unwritten, store.snapshot_reader.timestamp, witnesses)
 
+    async def require_intact(self, deadline: float) -> None:
+        """Raise Outdated for a lost lock, in a commit that no partition prepares."""
+        if self.has_shown_locks and self.must_be_held:
+            await self.confirm(deadline)
+            if not self.are_intact:
+                raise lost_lock()
+
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
         """The next attempt to commit shows whether the wait has made it stale."""
         await self._acquire(needed_claim([error]), 0, deadline)
