@@ -27,7 +27,7 @@ PARALLEL := -n 2 --dist worksteal
 REAL_TIME := $(PYTEST) $(PARALLEL) --ignore=tests/simulation
 # At the lowest priority, a test may wait long for a core.
 VIRTUAL_TIME := $(PYTEST) $(PARALLEL) --timeout 3600 tests/simulation
-SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11 --sharded-every 9
+SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --isolation-clients 1 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11 --sharded-every 9
 
 # Prerequisites that may be missing; tests/prerequisites.py has their names.
 export WAIVE

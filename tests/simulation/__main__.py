@@ -70,6 +70,12 @@ def parser() -> argparse.ArgumentParser:
         help="statements of Cypher (cypher.py)",
     )
     add(
+        "--isolation-clients",
+        type=int,
+        default=usual.isolation_clients,
+        help="transactions at both isolation levels (isolation.py)",
+    )
+    add(
         "--cached-readers",
         type=int,
         default=usual.cached_readers,
@@ -105,6 +111,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         unique_key_clients=options.unique_key_clients,
         edge_batch_clients=options.edge_batch_clients,
         cypher_clients=options.cypher_clients,
+        isolation_clients=options.isolation_clients,
         cached_readers=options.cached_readers,
         search_clients=options.search_clients,
         pace=options.pace,

@@ -28,6 +28,7 @@ from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
 from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.indexes import IndexClient
+from tests.simulation.clients.isolation import IsolationClient, IsolationHistory
 from tests.simulation.clients.neighbour import Neighbour
 from tests.simulation.clients.search import SearchClient, search_clients_of
 from tests.simulation.clients.unique_keys import OwnerModel, UniqueKeyClient
@@ -73,6 +74,7 @@ class Plan:
     unique_key_clients: int = 0
     edge_batch_clients: int = 0
     cypher_clients: int = 0
+    isolation_clients: int = 0
     cached_readers: int = 0
     search_clients: int = 0
     chaos: bool = True
@@ -101,7 +103,7 @@ class Plan:
                     "unique_key_clients",
                 ),
                 *("edge_batch_clients", "cypher_clients", "cached_readers", "search_clients"),
-                *("pace", "ids"),
+                *("isolation_clients", "pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -127,6 +129,7 @@ class Run:
     hubs: Hubs
     edge_history: EdgeBatchHistory
     cypher_history: CypherHistory
+    isolation_history: IsolationHistory
     columns: ColumnCoherence
     segmented: int
     """The number of transactions that committed in segments."""
@@ -143,6 +146,7 @@ class Run:
             f"{len(self.history.acknowledged)} writes acknowledged, "
             f"{len(self.bank.transactions)} transactions, "
             f"{len(self.cypher_history.happened)} of scribes, "
+            f"{self.isolation_history.read_committed} under read committed, "
             f"{self.segmented} in segments, "
             f"{self.configurations} changes of configurations"
         )
@@ -160,6 +164,7 @@ def run(
     unique_key_clients: int = 0,
     edge_batch_clients: int = 0,
     cypher_clients: int = 0,
+    isolation_clients: int = 0,
     cached_readers: int = 0,
     search_clients: int = 0,
     chaos: bool = True,
@@ -177,8 +182,8 @@ def run(
 
     Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
     starts at the previous cluster version and upgrades, except with ``only``, ``turnover`` or
-    ``tenant``. With ``cypher_clients``, every second seed drops claims at random, and every fourth
-    has ``lock_waits=hold``.
+    ``tenant``. With ``cypher_clients`` or ``isolation_clients``, every second seed drops claims at
+    random, and every fourth has ``lock_waits=hold``.
 
     - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
     - ``only``: the kinds of faults to inject (``chaos.py``).
@@ -195,6 +200,7 @@ def run(
     - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
     - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
     - ``cypher_clients`` send Cypher statements (``cypher.py``).
+    - ``isolation_clients`` run transactions at both isolation levels (``isolation.py``).
     - ``cached_readers`` send Cypher reads. With any, all reads use the column cache
       (``eager_cache.py``).
     - ``search_clients`` use vector and full-text indexes (``search.py``).
@@ -208,6 +214,7 @@ def run(
         unique_key_clients=unique_key_clients,
         edge_batch_clients=edge_batch_clients,
         cypher_clients=cypher_clients,
+        isolation_clients=isolation_clients,
         cached_readers=cached_readers,
         search_clients=search_clients,
         chaos=chaos,
@@ -226,7 +233,8 @@ def run(
         config = replace(config, limits=HUB_LIMITS)
     if large_statements:
         config = replace(config, limits=with_small_segments(config.limits))
-    if cypher_clients and seed % 4 == 2:
+    takes_locks = cypher_clients or isolation_clients
+    if takes_locks and seed % 4 == 2:
         config = replace(config, limits=replace(config.limits, lock_waits="hold"))
     if tenant:
         config = replace(config, partition_count=_NEIGHBOUR_PARTITIONS)
@@ -234,7 +242,7 @@ def run(
     worlds: list[World] = []
     watches: list[Watch] = []
     searchers: list[SearchClient] = []
-    history, registry = History(), History()
+    history, registry, isolation_history = History(), History(), IsolationHistory()
     hubs, edge_history, cypher_history = (
         Hubs(with_cypher=large_statements),
         EdgeBatchHistory(),
@@ -277,16 +285,25 @@ def run(
             reader(cypher_history, world, f"viewer{number}", home=world.nodes[-number % nodes])
             for number in range(1, cached_readers + 1)
         ]
+        workers += [
+            IsolationClient(isolation_history, world, f"clerk{number}")
+            for number in range(1, isolation_clients + 1)
+        ]
+        notaries: list[CypherClient] = []
+        if cypher_clients or cached_readers:
+            notaries.append(reader(cypher_history, world, "notary"))
+        if isolation_clients:
+            notaries.append(IsolationClient(isolation_history, world, "controller"))
         searchers.extend(search_clients_of(world, history, search_clients))
         workers += searchers
-        drops_claims = chaos and cypher_clients and seed % 2
+        drops_claims = chaos and takes_locks and seed % 2
         await _live(
             banks[0],
             watches[0],
             trouble,
             workers,
             registering,
-            reader(cypher_history, world, "notary") if cypher_clients or cached_readers else None,
+            notaries,
             seconds=seconds,
             clients=clients,
             bank_clients=bank_clients,
@@ -332,6 +349,7 @@ def run(
         hubs,
         edge_history,
         cypher_history,
+        isolation_history,
         columns,
         segmented,
         sum(one.compared for one in searchers),
@@ -354,7 +372,7 @@ async def _live(
     trouble: Chaos | None,
     specialists: Sequence[Client],
     unique_key_clients: Sequence[UniqueKeyClient],
-    notary: CypherClient | None,
+    notaries: Sequence[CypherClient],
     *,
     seconds: float,
     clients: int,
@@ -370,7 +388,7 @@ async def _live(
         await BankClient(bank, "founder", attempts=20).open_accounts()
     if unique_key_clients:
         await unique_key_clients[0].open()
-    if notary is not None:
+    for notary in notaries:
         await notary.open()
     until = world.loop.time() + seconds
     workers = [
@@ -395,11 +413,11 @@ async def _live(
     await asyncio.gather(*tasks)
     if trouble is not None:
         await trouble.end()
-    if notary is not None:
+    for notary in notaries:
         await world.until_ready(_RECOVERY_S)
         await notary.conclude()
     await _recover(bank, watch)
-    if notary is not None:
+    for notary in notaries:
         await notary.audit()
     for neighbour in neighbours:
         await neighbour.audit(world.nodes[0])

@@ -31,22 +31,30 @@ from tests.simulation.clients.workload import Client, History, NotExecuted, Unsu
 from tests.simulation.harness.forced_sharding import Traffic
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["CachedReader", "CypherClient", "CypherHistory", "ShardedReader"]
+__all__ = [
+    "RECEIPT",
+    "CachedReader",
+    "CypherClient",
+    "CypherHistory",
+    "Outcome",
+    "ShardedReader",
+    "Step",
+]
 
 CELLS: Final = 3
 NAMES: Final = ("red", "green")
 LABELS: Final = ("Tag", "Badge")
 """A Badge has a unique constraint on its name. A Tag has none."""
 
-_RECEIPT: Final = "CREATE (:Receipt {of: $receipt})"
+RECEIPT: Final = "CREATE (:Receipt {of: $receipt})"
 
 _MARK: Final = {"bytes": b"mark"}
 """The properties of a Mark. No cache keeps foreign bytes, so every read of them gathers."""
 _OPENING_READS_MAX: Final = 64
 
-_Outcome = tuple[list[Any], Timestamp, bool]
+Outcome = tuple[list[Any], Timestamp, bool]
 """The result of each step, the timestamp, and whether anything was written."""
-_Request = Callable[[KotobaCluster, int], Coroutine[Any, Any, _Outcome]]
+_Request = Callable[[KotobaCluster, int], Coroutine[Any, Any, Outcome]]
 
 
 @dataclass
@@ -80,20 +88,20 @@ class _Graph:
 
 
 @dataclass(frozen=True)
-class _Step:
+class Step:
     """A statement without its RETURN, the column that it returns, and its effect on the model."""
 
     text: str
     column: str
     parameters: dict[str, Any] = field(repr=False)
-    means: Callable[[_Graph], list[int]] = field(repr=False)
+    means: Callable[[Any], list[int]] = field(repr=False)
     writes: bool = True
 
-    def __call__(self, graph: _Graph) -> list[int]:
-        return self.means(graph)
+    def __call__(self, model: Any) -> list[int]:
+        return self.means(model)
 
     def asked(self, receipt: str | None) -> tuple[str, dict[str, Any]]:
-        text = f"{self.text} WITH collect({self.column}) AS found {_RECEIPT if receipt else ''}"
+        text = f"{self.text} WITH collect({self.column}) AS found {RECEIPT if receipt else ''}"
         return f"{text} RETURN found", self.parameters | {"receipt": receipt}
 
 
@@ -167,7 +175,7 @@ class CypherClient(Client):
         cid = cid_text(self.cypher_history.cells[number])
         return f"MATCH ({variable}) WHERE elementId({variable}) = '{cid}'"
 
-    def _some_step(self) -> _Step:
+    def _some_step(self) -> Step:
         random, n = self.random, self.history.value()
         one, other = random.randrange(CELLS), random.randrange(CELLS)
         a, b = self._cell("a", one), self._cell("b", other)
@@ -202,16 +210,16 @@ class CypherClient(Client):
             (f"{a} MATCH (a)-[t:NEAR]->()", "t.n", lambda g: g.all_of(0, one)),
         ]
         text, column, means = chosen = random.choice(steps + looks)
-        return _Step(text, column, {"n": n}, means, writes=chosen in steps)
+        return Step(text, column, {"n": n}, means, writes=chosen in steps)
 
     # Execution.
 
-    async def _state(self, name: str, step: _Step, *, is_keyed: bool) -> None:
+    async def _state(self, name: str, step: Step, *, is_keyed: bool) -> None:
         """Run one auto-commit statement. Some keyed ones omit the receipt, so may write nothing."""
         has_receipt = step.writes and (not is_keyed or self.random.random() < 0.5)
         text, parameters = step.asked(name if has_receipt else None)
 
-        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> Outcome:
             result = await cluster.execute_cypher(
                 text, parameters, idempotency_key=name if is_keyed else None, timeout_ms=timeout_ms
             )
@@ -220,10 +228,10 @@ class CypherClient(Client):
         happened = self._begun(name, [step])
         await self._record(happened, request, is_keyed=is_keyed, has_receipt=has_receipt)
 
-    async def _transact(self, name: str, steps: list[_Step]) -> None:
+    async def _transact(self, name: str, steps: list[Step]) -> None:
         writes, think_s = any(step.writes for step in steps), self.random.uniform(0, 0.03)
 
-        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> Outcome:
             transaction = cluster.begin_cypher(read_only=not writes, timeout_ms=timeout_ms)
             answers = []
             try:
@@ -232,7 +240,7 @@ class CypherClient(Client):
                     answers.append(sorted((await transaction.run(*asked)).rows[0][0]))
                     await asyncio.sleep(think_s)
                 if writes and len(steps) > 1:
-                    await transaction.run(_RECEIPT, {"receipt": name})
+                    await transaction.run(RECEIPT, {"receipt": name})
                 return answers, await transaction.commit(), writes
             except TooLarge as error:
                 raise Conflict(error.detail) from None  # it expired, so it did not commit
@@ -251,19 +259,22 @@ class CypherClient(Client):
                 lambda g: g.add((one, other), n),
             ),
         ]
-        operation, means = random.choice(kinds)
+        await self._write_blindly(name, *random.choice(kinds))
 
-        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+    async def _write_blindly(
+        self, name: str, operation: Operation, means: Callable[[Any], list[int]]
+    ) -> None:
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> Outcome:
             done = await cluster.execute_operation(
                 operation, idempotency_key=name, timeout_ms=timeout_ms
             )
             return [[]], done.timestamp, True
 
-        happened = self._begun(name, [_Step(f"{operation!r:.200}", "", {}, means)])
+        happened = self._begun(name, [Step(f"{operation!r:.200}", "", {}, means)])
         happened.is_blind = True
         await self._record(happened, request, is_keyed=True, has_receipt=False)
 
-    def _begun(self, name: str, steps: list[_Step]) -> Happened[_Graph]:
+    def _begun(self, name: str, steps: list[Step]) -> Happened[_Graph]:
         call = self.history.position()
         return Happened(
             name=name, steps=steps, answers=None, timestamp=0, wrote=True, call=call, returned=None
@@ -306,8 +317,8 @@ class CypherClient(Client):
             raise AssertionError("a statement is refused without any fault")
         assert not self.cypher_history.unanswered, "a statement gets no answer without any fault"
 
-    async def audit(self) -> None:
-        """Check the receipts and replay the history. No transaction may still be undecided."""
+    async def _check_receipts(self) -> None:
+        """Also add the transactions of unknown outcome that have committed to the history."""
         cypher_history = self.cypher_history
         rows = (await self._ask("MATCH (r:Receipt) RETURN r.of, r")).rows
         written = {name: receipt.record.created_at for name, receipt in rows}
@@ -320,7 +331,11 @@ class CypherClient(Client):
             elif name in written:
                 expected.timestamp = written[name]
                 cypher_history.happened.append(expected)
-        everything = _Step(
+
+    async def audit(self) -> None:
+        """Check the receipts and replay the history. No transaction may still be undecided."""
+        await self._check_receipts()
+        everything = Step(
             "MATCH (t) WHERE t:Cell OR t:Tag OR t:Badge WITH collect(t) AS nodes "
             "OPTIONAL MATCH ()-[e:NEAR]->() WITH nodes, collect(e) AS edges "
             "UNWIND nodes + edges AS t",
@@ -330,7 +345,7 @@ class CypherClient(Client):
             writes=False,
         )
         await self._state("audit", everything, is_keyed=True)
-        replay(cypher_history.happened, _Graph())
+        replay(self.cypher_history.happened, _Graph())
 
 
 class CachedReader(CypherClient):
@@ -348,7 +363,7 @@ class CachedReader(CypherClient):
         else:
             await self._look(name, self._some_read())
 
-    def _some_read(self) -> _Step:
+    def _some_read(self) -> Step:
         one, other = self.random.randrange(CELLS), self.random.randrange(CELLS)
         label, name = named = self.random.choice(LABELS), self.random.choice(NAMES)
         a, b = f"(a:Cell {{name: {one}}})", f"(b:Cell {{name: {other}}})"
@@ -373,10 +388,10 @@ class CachedReader(CypherClient):
             (f"MATCH {a}-[:NEAR]->(t) WHERE t.n > 0", "t.n", positive_neighbours),
         ]
         text, column, means = self.random.choice(reads)
-        return _Step(text, column, {}, means, writes=False)
+        return Step(text, column, {}, means, writes=False)
 
-    async def _look(self, name: str, step: _Step) -> None:
-        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+    async def _look(self, name: str, step: Step) -> None:
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> Outcome:
             hits = (metrics := cluster.node.column_metrics).hits
             result = await cluster.execute_cypher(*step.asked(None), timeout_ms=timeout_ms)
             self.cypher_history.cached += metrics.hits > hits
@@ -423,11 +438,11 @@ class ShardedReader(CachedReader):
         self._note_metrics()
         await super()._do_something()
 
-    def _read_of_marks(self, match: str) -> _Step:
+    def _read_of_marks(self, match: str) -> Step:
         text = f"{match} (m:Mark) WITH m.bytes AS bytes WITH sum(toInteger(bytes = $bytes)) AS n"
-        return _Step(text, "n", _MARK, lambda _: [self.cypher_history.marks], writes=False)
+        return Step(text, "n", _MARK, lambda _: [self.cypher_history.marks], writes=False)
 
-    def _some_read(self) -> _Step:
+    def _some_read(self) -> Step:
         if (kind := self.random.random()) < 0.25:
             return super()._some_read()
         if kind < 0.45:
@@ -457,4 +472,4 @@ class ShardedReader(CachedReader):
             (f"OPTIONAL {things} WITH t.n AS n", numbers),  # it has no fragment
         ]
         text, means = self.random.choice(reads)
-        return _Step(text, "n", {}, means, writes=False)
+        return Step(text, "n", {}, means, writes=False)
