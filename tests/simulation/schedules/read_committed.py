@@ -1,0 +1,146 @@
+"""Schedules for read committed transactions: what their statements see, and whom they wait for."""
+
+import asyncio
+
+from cluster_core.common.versioning.versions import READ_COMMITTED
+from cluster_core.graph.requests.operations import DeleteNode
+from cluster_core.topology.membership.handshake import SPOKEN, Protocols
+from tests.simulation.clients.workload import History
+from tests.simulation.schedules.lock_waits import LOCK, waiting
+from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
+from tests.simulation.schedules.progress import cypher
+from tests.simulation.schedules.steps import at_rest, execute, hang_syncs, update
+
+BOTH = "MATCH (x), (y) WHERE elementId(x) = $x AND elementId(y) = $y"
+LINK = f"{BOTH} CREATE (x)-[:LINK]->(y)"
+DELETE = "MATCH (x) WHERE elementId(x) = $x DETACH DELETE x"
+MERGE = "MERGE (t:Tag {name: 'red'})"
+TAGS = "MATCH (t:Tag) RETURN count(t)"
+
+
+def read_committed(node, **options):
+    return Session(node, isolation="read-committed", **options)
+
+
+async def read_between_writes(world):
+    """The reader has a change, so it keeps its store, with all that the store has cached."""
+    watch, ((node, own), (other, x), _) = await prepared(world)
+    reader = read_committed(node)
+    await reader.run(INCREMENT, x=own)
+    search = "UNWIND ['red', 'green'] AS name MATCH (t:Tag {name: name}) SET t.seen = 1 RETURN name"
+    assert [await reader.run(READ, x=x), await reader.run(search)] == [[[0]], []]
+    await update(other, x, n=1)
+    assert await reader.run(READ, x=x) == [[1]], "a statement misses an update"
+    await cypher(other, MERGE)
+    assert await reader.run(search) == [["red"]], "a statement misses a new node"
+    assert await reader.run(READ, x=own) == [[1]]
+    await reader.commit()
+    await at_rest(world, watch, History())
+
+
+async def increment_behind_a_holder(world):
+    """The waiter's first run finds the version that it expects, and its second does not."""
+    watch, ((node, own), (other, x), (third, _)) = await prepared(world)
+    holder, waiter, hopeful = Session(other), read_committed(node), read_committed(third)
+    await holder.run(INCREMENT, x=x)
+    await waiter.run(INCREMENT, x=own)
+    traced = f"{BOTH} SET x.n = x.n + 1, y.n = y.n + 1 CREATE (:Tag) RETURN x.n, y.n"
+    incremented = await waiting(waiter.run(traced, x=x, y=own))
+    expecting = "MATCH (x) WHERE elementId(x) = $x AND x.n = 0 SET x.n = 1 RETURN x.n"
+    compared = await waiting(hopeful.run(expecting, x=x))
+    await holder.commit()
+    ((n, own_n),) = await incremented
+    assert n == 2, "a statement responds with what it read before its lock"
+    assert (own_n, await waiter.run(TAGS)) == (2, [[1]]), "an undone run leaves a trace"
+    await waiter.commit()
+    assert await compared == []
+    await hopeful.commit()
+    await at_rest(world, watch, History())
+
+
+async def read_while_waiting_for_a_lock(world):
+    """The locked node does not change, and its holder commits nothing."""
+    watch, ((node, _), (other, gate), (third, x)) = await prepared(world)
+    holder, waiter = Session(other), read_committed(node)
+    await holder.run(LOCK, x=gate)
+    locking = f"{BOTH} SET y._lock = true REMOVE y._lock RETURN x.n"
+    seen = await waiting(waiter.run(locking, x=x, y=gate))
+    await update(third, x, n=1)
+    await holder.rollback()
+    assert await seen == [[1]], "a read is older than the lock"
+    await waiter.commit()
+    await at_rest(world, watch, History())
+
+
+async def follow_a_commit_in_flight(world):
+    """A leader passes a lock on when it proposes the commit, which a strong snapshot may miss."""
+    watch, ((node, _), (other, x), _) = await prepared(world)
+    holder, waiter = Session(other), read_committed(node)
+    await holder.run(INCREMENT, x=x)
+    incremented = await waiting(waiter.run(INCREMENT, x=x), 0.1)
+    hang_syncs(*world.nodes)
+    await holder.commit()
+    assert await incremented == [[2]], "the holder misses its predecessor's write"
+    await waiter.commit()
+    await at_rest(world, watch, History())
+
+
+async def delete_the_end_of_a_new_relationship(world):
+    watch, ((node, x), (other, y), _) = await prepared(world)
+    linker = read_committed(node)
+    await linker.run(LINK, x=x, y=y)
+    deleted = await waiting(execute(other, DeleteNode(y, detach=True)))
+    await linker.commit()
+    await deleted
+    assert await cypher(node, "MATCH ()-[r]->() RETURN count(r)") == [[0]]
+    await at_rest(world, watch, History())
+
+
+async def link_to_a_deleted_node(world):
+    watch, ((node, x), (other, y), _) = await prepared(world)
+    deleter, linker = read_committed(other), read_committed(node)
+    await deleter.run(DELETE, x=y)
+    linked = await waiting(linker.run(f"{LINK} RETURN y.n", x=x, y=y))
+    await deleter.commit()
+    assert await linked == []
+    await linker.commit()
+    await at_rest(world, watch, History())
+
+
+async def merge_at_once(world):
+    """No constraint covers the search."""
+    watch, ((node, _), (other, _), _) = await prepared(world)
+    first, second = read_committed(node), read_committed(other)
+    await first.run(MERGE)
+    merged = await waiting(second.run(MERGE))
+    await first.commit()
+    await merged
+    await second.commit()
+    assert await cypher(node, TAGS) == [[1]]
+    await at_rest(world, watch, History())
+
+
+async def take_one_key_at_once(world):
+    watch, ((node, _), (other, _), _) = await prepared(world)
+    await cypher(node, "CREATE CONSTRAINT FOR (t:Tag) REQUIRE t.name IS UNIQUE")
+    await asyncio.sleep(1)  # for all servers to learn of it
+    first, second = read_committed(node), read_committed(other)
+    await first.run("CREATE (:Tag {name: 'red'})")
+    merged = await waiting(second.run(MERGE))
+    await first.commit()
+    await merged
+    await second.commit()
+    assert await cypher(node, TAGS) == [[1]]
+    await at_rest(world, watch, History())
+
+
+async def ask_for_it_beside_an_older_server(world):
+    """That server would not check the locks of a commit."""
+    world.nodes[-1].protocols = Protocols(SPOKEN.oldest, READ_COMMITTED - 1)
+    watch, ((node, _), (other, x), _) = await prepared(world)
+    reader = read_committed(node)
+    await reader.run(READ, x=x)
+    await update(other, x, n=1)
+    assert await reader.run(READ, x=x) == [[0]], "the transaction is not serializable"
+    await reader.commit()
+    await at_rest(world, watch, History())
