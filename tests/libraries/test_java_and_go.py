@@ -4,7 +4,8 @@ With the argument ``check``, a program asserts its own results. With ``write``, 
 save orders with their invoices until standard input closes, and print ``acknowledged
 PROGRAM/WRITER/NUMBER`` for each. An error that a failover does not explain ends the program.
 With ``lock``, the Spring application checks concurrent ``@Transactional`` methods that rely on
-write locks. That also runs against a real Neo4j, which confirms the expected results.
+write locks. With ``read-committed`` it also checks methods that do not lock first. That runs
+against a real Neo4j too, which confirms the expected results.
 """
 
 import os
@@ -12,7 +13,7 @@ import re
 import shutil
 import subprocess
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -47,6 +48,7 @@ SPRING_PROGRAMS = ("spring3", "spring4")
 def run(command, **options):
     done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
     assert done.returncode == 0, done.stdout + done.stderr
+    print(done.stdout, end="")
 
 
 @pytest.fixture(scope="module")
@@ -72,15 +74,20 @@ def go(tmp_path_factory):
     return {"golang": [program]}
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("cluster")
+@contextmanager
+def three_servers(folder, **settings):
     key, certs = folder / "admin.key", folder / "certs"
     key.write_text(KEY)
     make_certificates(certs, [NodeSpec(f"node{number}", (HOST,)) for number in (1, 2, 3)])
-    options = {"partition_count": 6, "admin_key_file": key}
+    options = {"partition_count": 6, "admin_key_file": key, **settings}
     with LocalCluster(folder=folder, certs=certs, options=options, bolt_port=free_run(3)) as three:
         three.wait_settled(WITHIN_S)
+        yield three
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with three_servers(tmp_path_factory.mktemp("cluster")) as three:
         yield three
 
 
@@ -127,11 +134,18 @@ def test_concurrent_transactional_methods_need_no_retry(java, cluster, name):
     run([*java[name], "lock"], env=login, timeout=WITHIN_S)
 
 
+def test_methods_that_do_not_lock_first_need_no_retry_under_read_committed(java, tmp_path):
+    with three_servers(tmp_path, isolation="read-committed") as three:
+        for name in SPRING_PROGRAMS:
+            run([*java[name], "read-committed"], env=new_login(three, name, name), timeout=WITHIN_S)
+
+
 def test_concurrent_transactional_methods_need_no_retry_on_neo4j(java, tmp_path):
     with real_neo4j(tmp_path) as server:
         login = {"ADDRESS": server.address, "USERNAME": "neo4j", "PASSWORD": PASSWORD}
+        login["SALES_MAY_DEADLOCK"] = "yes"
         for name in SPRING_PROGRAMS:
-            run([*java[name], "lock"], env=login, timeout=WITHIN_S)
+            run([*java[name], "read-committed"], env=login, timeout=WITHIN_S)
 
 
 class Writers(ExitStack):

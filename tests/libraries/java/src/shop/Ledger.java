@@ -13,7 +13,7 @@ import shop.Repositories.Books;
 @Service
 @Transactional("transactionManager")
 public class Ledger {
-    private static final int PAUSE_MS = 50;
+    static final int PAUSE_MS = 50;
     private static final int LONG_PAUSE_MS = 300;
 
     private final Neo4jClient client;
@@ -73,7 +73,7 @@ public class Ledger {
         return client.query(statement).fetchAs(Long.class).one().orElseThrow();
     }
 
-    private static void pause(int milliseconds) {
+    static void pause(int milliseconds) {
         equal(true, TransactionSynchronizationManager.isActualTransactionActive());
         try {
             Thread.sleep(milliseconds);

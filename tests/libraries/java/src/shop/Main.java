@@ -40,6 +40,9 @@ public class Main {
         if (arguments[0].equals("lock")) {
             System.exit(context.getBean(LockingChecks.class).run());
         }
+        if (arguments[0].equals("read-committed")) {
+            System.exit(context.getBean(LockingChecks.class).run() + context.getBean(ReadCommittedChecks.class).run());
+        }
         if (arguments[0].equals("write")) {
             var orders = context.getBean(Repositories.Orders.class);
             var reactiveOrders = context.getBean(Repositories.ReactiveOrders.class);
