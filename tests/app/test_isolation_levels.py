@@ -13,12 +13,8 @@ from neo4j.exceptions import ClientError, TransientError
 import kotoba_client
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.reports.activity import RunningTransaction
-from cluster_core.coordinator.statements.execution.history import ReplayDiffers
-from cluster_core.coordinator.statements.execution.retry import conflict
-from cluster_core.errors import Outdated
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.gateway.problems import problem_document
 from tests.fuzz.runs import serving
 
 KEY = "kotoba.isolation"
@@ -27,7 +23,9 @@ V1, QUERY = "/v1/cypher/transactions", "/db/neo4j/query/v2"
 SHOW = "SHOW TRANSACTIONS YIELD isolation, metaData, currentQuery WHERE currentQuery <> ''"
 SHOW += " RETURN isolation, metaData"
 READ, INCREMENT = "MATCH (c:Counter) RETURN c.n", "MATCH (c:Counter) SET c.n = c.n + 1"
-ADVICE = "set the server's isolation, or their metadata kotoba.isolation, to read-committed"
+ADVICE = (
+    "set the server's isolation, or the transaction's metadata kotoba.isolation, to read-committed"
+)
 
 
 class Server(NamedTuple):
@@ -189,9 +187,3 @@ async def test_a_conflict_over_bolt_names_the_setting(statements):
         with pytest.raises(TransientError) as raised:
             await finish()
         assert ADVICE in raised.value.message
-
-
-def test_each_kind_of_conflict_names_the_setting():
-    errors = [conflict(None, loss) for loss in (None, "failover", "preempted", "deadlock")]
-    errors += [conflict(Outdated("too many reads", limit=1, name="reads_max")), ReplayDiffers(1)]
-    assert all(ADVICE in problem_document(error)["detail"] for error in errors)

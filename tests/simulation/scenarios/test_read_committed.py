@@ -237,7 +237,7 @@ def test_a_failover_fails_a_transaction_only_if_what_it_read_under_its_lock_has_
         await session.run(f"{X} SET x.n = 5", x=y)
         outcome = await outcome_of(session.commit())
         assert isinstance(outcome, Conflict) == has_mattered
-        assert not has_mattered or "leader changed" in outcome.detail
+        assert not has_mattered or outcome.detail.endswith("leader changed.")
 
     play(1, scenario)
 

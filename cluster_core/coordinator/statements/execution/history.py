@@ -18,7 +18,7 @@ from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.retry import ISOLATION_ADVICE, run_once
+from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import parts_of
 from cluster_core.coordinator.statements.results import are_scalars, encode_rows
@@ -46,7 +46,7 @@ class ReplayDiffers(Conflict):
     def __init__(self, number: int) -> None:
         super().__init__(
             "a concurrent transaction changed data that this one had read, and its statement "
-            f"{number} would now have another result; try again. {ISOLATION_ADVICE}."
+            f"{number} would now have another result; try again"
         )
 
 

@@ -61,7 +61,6 @@ from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
 
 __all__ = [
-    "ISOLATION_ADVICE",
     "RetryLoop",
     "committed",
     "conflict",
@@ -83,10 +82,6 @@ CACHED_ATTEMPTS: Final = 3
 be the wider one, and must not starve a statement whose own reads stay valid.
 """
 
-ISOLATION_ADVICE: Final = (
-    "If explicit serializable transactions cannot be retried, set the server's isolation, or their "
-    "metadata kotoba.isolation, to read-committed"
-)
 _ADVICE: Final[dict[Loss | None, str]] = {
     None: "Lock a node before you read it, or read and write in one statement with a timeout that "
     "covers several attempts",
@@ -102,12 +97,11 @@ def conflict(cause: KotobaError | None = None, loss: Loss | None = None) -> Conf
     """Return the client's error for a failed validation: what changed, and what to do."""
     extra = cause.extra if isinstance(cause, Outdated) else {}
     if cause is not None and "limit" in extra:
-        detail = f"{cause.detail}. {ISOLATION_ADVICE}."
-        return Conflict(detail, limit=extra["limit"], name=extra["name"])
+        return Conflict(cause.detail, limit=extra["limit"], name=extra["name"])
     detail = "a concurrent transaction changed data that this one had read"
     if "cause" in extra:
         detail += f": it {extra['cause']}"
-    return Conflict(f"{detail}; try again. {_ADVICE[loss]}. {ISOLATION_ADVICE}.")
+    return Conflict(f"{detail}; try again. {_ADVICE[loss]}.")
 
 
 async def prepare_statement(

@@ -163,7 +163,7 @@ class OpenTransaction:
             if isinstance(error, Conflict):
                 if not was_open:
                     raise self.end_error() from None
-                await self._prepare_retry()
+                await self._prepare_retry(error)
             raise
         finally:
             if not self.is_open:  # the statement may have taken more since the rollback
@@ -223,8 +223,8 @@ class OpenTransaction:
                 timestamp = await self._commit_changes(deadline)
             else:
                 timestamp = await isolation.end_without_changes(deadline)
-        except Conflict:
-            await self._prepare_retry()
+        except Conflict as error:
+            await self._prepare_retry(error)
             raise
         finally:
             isolation.close()
@@ -244,8 +244,8 @@ class OpenTransaction:
             self._activity.record(usage, steady_s() - began_s, has_failed=has_failed)
         return timestamp
 
-    async def _prepare_retry(self) -> None:
-        self._isolation.note_conflict()
+    async def _prepare_retry(self, error: Conflict) -> None:
+        self._isolation.note_conflict(error)
         deadline = in_ms(self._context.limits.timeout_ms)
         await undo_additions(self._context.named_graphs, self._activity, deadline)
 

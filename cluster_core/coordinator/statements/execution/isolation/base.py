@@ -20,6 +20,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
 )
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.errors import Conflict
 
 __all__ = ["Isolation", "TransactionScope"]
 
@@ -74,8 +75,8 @@ class Isolation(ABC):
         """Return the timestamp of the latest snapshot, or 0. Raises Conflict."""
 
     @abstractmethod
-    def note_conflict(self) -> None:
-        """Note that the transaction has failed, and that its client will probably repeat it."""
+    def note_conflict(self, error: Conflict) -> None:
+        """Note that the transaction has failed, and add the level's advice to ``error``."""
 
     def close(self) -> None:
         """Release everything. A statement that was running must call it again when it ends."""

@@ -76,7 +76,7 @@ class ReadCommitted(Isolation):
         """Until the first change, each statement has a store of its own for its stream."""
         return statement.program.access != "read" or self._has_changes
 
-    def note_conflict(self) -> None:
+    def note_conflict(self, error: Conflict) -> None:
         """A retry needs no reservation."""
 
     @property

@@ -30,12 +30,17 @@ from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.errors import Conflict, KotobaError, NameTaken, Outdated, Overloaded, Terminated
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.scan.host import ReadAgain
+from cluster_core.txn.claims.claimant import WaitFailed
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["Serializable"]
 
 FINGERPRINTS_MAX: Final = 32
 """A conflict marks so many of the transaction's statements as contended."""
+_ADVICE: Final = (
+    "If the program cannot retry, set the server's isolation, or the transaction's metadata "
+    "kotoba.isolation, to read-committed"
+)
 
 
 class Serializable(Isolation):
@@ -58,8 +63,11 @@ class Serializable(Isolation):
         """A statement must not see the changes of a later one."""
         return statement.program.access != "read"
 
-    def note_conflict(self) -> None:
+    def note_conflict(self, error: Conflict) -> None:
+        """The client will probably repeat the transaction, which should then reserve early."""
         self._context.contention.note_conflict(self._user, self._fingerprints)
+        if not isinstance(error, WaitFailed):
+            error.detail = f"{error.detail.removesuffix('.')}. {_ADVICE}."
 
     def close(self) -> None:
         super().close()
