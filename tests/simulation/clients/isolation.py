@@ -9,7 +9,7 @@ Label      Use
 =========  ==========================================================================
 ``Tally``  Counters. Every writer of the last one, the *ledger*, locks the gate first
 ``Gate``   Is locked, mostly without a change
-``Peg``    Is merged by a plain search, gets relationships, and is deleted with them
+``Hook``   Is merged by a plain search, gets relationships, and is deleted with them
 ``Seat``   Is merged by a unique key, and deleted
 ``Trace``  Is created beside an increment, so a run that is undone must leave none
 =========  ==========================================================================
@@ -142,7 +142,7 @@ class IsolationClient(CypherClient):
         yield Step(text, "t.n", {"seen": seen}, lambda view: [view.increment(key, seen)])
 
     def _merge(self, is_alone: bool) -> _Program:
-        kind = self.random.choice(("Seat", "Seat", "Peg", "PAIR", "PAIR"))
+        kind = self.random.choice(("Seat", "Seat", "Hook", "PAIR", "PAIR"))
         for _ in range(self.random.randint(1, 2)):
             yield self._delete(kind) if self.random.random() < 0.35 else self._merge_step(kind)
         yield self._list(kind)
@@ -151,18 +151,18 @@ class IsolationClient(CypherClient):
         tally, serial = self.random.randrange(TALLIES), self.history.value()
 
         def link(view: View) -> list[int]:
-            pegs = view.find("Peg")
-            for peg in pegs:
-                view.put(Key("HOLDS", peg, serial), serial)
-            view.ends += pegs
-            return sorted(peg.serial for peg in pegs)
+            hooks = view.find("Hook")
+            for hook in hooks:
+                view.put(Key("HOLDS", hook, serial), serial)
+            view.ends += hooks
+            return sorted(hook.serial for hook in hooks)
 
         if (kind := self.random.random()) < 0.35:
-            yield self._delete("Peg")
+            yield self._delete("Hook")
         else:
             if kind < 0.7 and not is_alone:
-                yield self._merge_step("Peg")
-            text = f"{self._match('t', tally)} MATCH (p:Peg) CREATE (t)-[:HOLDS {{n: $n}}]->(p)"
+                yield self._merge_step("Hook")
+            text = f"{self._match('t', tally)} MATCH (p:Hook) CREATE (t)-[:HOLDS {{n: $n}}]->(p)"
             yield Step(text, "p.n", {"n": serial}, link)
         yield self._list_links()
 
@@ -271,7 +271,7 @@ class IsolationClient(CypherClient):
 
     async def audit(self) -> None:
         await self._check_receipts()
-        lists = [self._list(kind) for kind in ("Seat", "Peg", "PAIR", "Trace")]
+        lists = [self._list(kind) for kind in ("Seat", "Hook", "PAIR", "Trace")]
         for number, step in enumerate([self._read_tallies(), self._list_links(), *lists]):
             await self._state(f"{self.name}-{number}", step, is_keyed=True)
         first = {Key(kind, tally): 0 for kind in ("n", "mark") for tally in range(TALLIES)}
