@@ -63,6 +63,7 @@ from cluster_core.txn.read_validation import (
     blocking_reader,
     conflicting_writer,
     read_set_among,
+    relying_holder,
     validate_read_set,
 )
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
@@ -336,6 +337,7 @@ class AtomicExecutor:
         if (read_set := read_set_among(own)) is not None:
             if read_set.locks:
                 require_locks(replica.scope.claims, read_set, item.owner)
+                wait_or_die_for(relying_holder(evaluation, read_set))
             validate_read_set(evaluation, read_set, self._limits)
             wait_or_die_for(conflicting_writer(evaluation, read_set))
         if evaluation.locks:

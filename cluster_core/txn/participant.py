@@ -69,6 +69,7 @@ from cluster_core.txn.read_validation import (
     conflicting_reader,
     conflicting_writer,
     read_set_among,
+    relying_holder,
     require_no_starved_write,
     validate_entries,
     validate_read_set,
@@ -204,6 +205,7 @@ def make_intent(
     if read_set is not None:
         if read_set.locks:
             require_locks(claims, read_set, claimant)
+            wait_or_die_for(relying_holder(evaluation, read_set), priority)
         if in_segments:
             validate_entries(evaluation, read_set)
         else:

@@ -49,6 +49,7 @@ __all__ = [
     "conflicting_reader",
     "conflicting_writer",
     "read_set_among",
+    "relying_holder",
     "require_no_starved_write",
     "validate_entries",
     "validate_locked_lists",
@@ -314,6 +315,20 @@ def committing_holder(evaluation: Evaluation, locks: Sequence[bytes]) -> Intent 
     )
 
 
+def relying_holder(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
+    """Return an undecided intent of a read committed transaction that has a lock of ``read_set``.
+
+    If ``read_set`` is of such a transaction itself, its grant has already waited for that.
+    """
+    wanted = frozenset(read_set.locks if evaluation.held and not read_set.needs_claims else ())
+    return _oldest(
+        intent
+        for intent, matcher in evaluation.held.values()
+        if wanted and matcher.read_set.needs_claims
+        if not wanted.isdisjoint([*matcher.read_set.locks, *(key for key, _ in intent.writes)])
+    )
+
+
 def conflicting_reader(
     evaluation: Evaluation, writes: Writes, detach: EntityId = b"", writer: bytes = b""
 ) -> Intent | None:
@@ -360,7 +375,7 @@ def _would_touch(
 ) -> bool:
     if detach and _has_edge_of(evaluation, matcher.read_set, detach):
         return True
-    return matcher.is_touched_by_any(writes, evaluation.record)
+    return matcher.relies_on_any_key(writes) or matcher.is_touched_by_any(writes, evaluation.record)
 
 
 def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) -> bool:

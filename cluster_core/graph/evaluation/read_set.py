@@ -127,6 +127,14 @@ class ReadSetMatcher:
     def _vertices(self) -> frozenset[bytes]:
         return frozenset(map(_vertex_prefix, self._lists))
 
+    @cached_property
+    def _locks(self) -> frozenset[bytes]:
+        return frozenset(self.read_set.locks)
+
+    def relies_on_any_key(self, writes: Sequence[tuple[bytes, bytes]]) -> bool:
+        """Return True if its transaction relies on a lock on one of the keys of ``writes``."""
+        return self.read_set.needs_claims and not self._locks.isdisjoint(map(_key_of, writes))
+
     def is_touched_by_any(
         self, writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
     ) -> bool:

@@ -8,7 +8,9 @@ locks in its read set, and their partitions take part in it:
 1. A read committed transaction prepares only if it has held its locks throughout.
 2. Any other prepares only if no read committed transaction holds one of them.
 3. From then on the intent stands for the lock, and outlasts its leader. A read committed
-   transaction that is granted the lock waits until that intent is decided (``leader.py``).
+   transaction that is granted the lock waits until that intent is decided (``leader.py``). If the
+   intent is itself read committed, so does any commit that lists the lock or writes its key
+   (``read_validation.py``).
 """
 
 from __future__ import annotations
