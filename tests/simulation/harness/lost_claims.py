@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-__all__ = ["drop_all_claims", "drop_claims"]
+__all__ = ["drop_all_claims", "drop_claims", "drop_claims_at"]
 
 _MEAN_PAUSE_S = 0.05
 
@@ -23,6 +23,10 @@ async def drop_claims(world, until, on_drop):
 
 def drop_all_claims(world):
     for node in world.nodes:
-        table = node.database.router.scope.claims
-        for number in list(table.holders):
-            table.release(number)
+        drop_claims_at(node)
+
+
+def drop_claims_at(node):
+    table = node.database.router.scope.claims
+    for number in list(table.holders):
+        table.release(number)

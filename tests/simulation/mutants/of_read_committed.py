@@ -11,8 +11,10 @@ from cluster_core.coordinator.statements.execution.store.statement_snapshots imp
 from cluster_core.coordinator.statements.writes.elements import Elements
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.graph.evaluation.read_set import ReadSetMatcher
 from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.storage import keys
+from cluster_core.txn import atomic, participant
 from cluster_core.txn.claims import leader
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -176,6 +178,17 @@ def commits_past_a_relying_holder(patch):
 def grants_beside_a_committing_holder(patch):
     """An intent does not stand for the locks of its transaction."""
     patch.setattr(leader, "committing_holder", lambda *_: None)
+
+
+def commits_past_a_prepared_holder(patch):
+    """A serializable commit ignores the intent that stands for its lock."""
+    for module in atomic, participant:
+        patch.setattr(module, "relying_holder", lambda *_: None)
+
+
+def writes_past_a_prepared_holder(patch):
+    """So does a write to the locked node."""
+    patch.setattr(ReadSetMatcher, "relies_on_any_key", lambda *_: False)
 
 
 def moves_its_changes_to_a_new_snapshot(patch):
@@ -383,6 +396,18 @@ MUTANTS = [
         "a grant waits for an earlier holder that is committing",
         lost_locks.lose_the_gate_while_committing,
         _LOST,
+    ),
+    _seen_by(
+        commits_past_a_prepared_holder,
+        "a commit waits for a prepared read committed holder of its lock",
+        lost_locks.lock_beside_a_prepared_holder,
+        "under one lock",
+    ),
+    _seen_by(
+        writes_past_a_prepared_holder,
+        "a write waits for a prepared read committed holder of its key",
+        lost_locks.write_the_gate_of_a_prepared_holder,
+        "under one lock",
     ),
     _seen_by(
         moves_its_changes_to_a_new_snapshot,

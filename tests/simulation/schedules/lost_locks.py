@@ -11,9 +11,10 @@ from cluster_core.coordinator.statements.execution.isolation import read_committ
 from cluster_core.coordinator.statements.execution.isolation import statement_claims
 from cluster_core.coordinator.statements.execution.write_sets import as_operations
 from cluster_core.errors import Conflict
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.clients.workload import History
-from tests.simulation.harness.lost_claims import drop_all_claims
+from tests.simulation.harness.lost_claims import drop_all_claims, drop_claims_at
 from tests.simulation.schedules.lock_waits import LOCK, outcome_of, transaction
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
@@ -225,3 +226,44 @@ async def delete_a_node_that_gets_a_link(world):
     has_committed = await _finish(loser, (READ, {"x": z}))
     assert await cypher(node, "MATCH ()-[r]->() RETURN count(r)") == [[int(not has_committed)]]
     await at_rest(world, watch, History())
+
+
+async def _skew(world, lock, *, is_explicit):
+    """Each sets its own node if the other's is 0. The first has prepared when it loses the gate."""
+    watch, ((node, y), (other, gate), (third, x)) = await prepared(world)
+    first = read_committed(node)
+    await first.run("MATCH (x) WHERE elementId(x) = $x CALL apoc.lock.nodes([x]) RETURN 1", x=gate)
+    assert await first.run(READ, x=x) == [[0]]
+    await first.run(WRITE, x=y, n=1)
+    text = f"MATCH (g) WHERE elementId(g) = $g {lock} WITH g {BOTH} AND y.n = 0 SET x.n = 1"
+    given = {"g": cid_text(gate), "x": cid_text(x), "y": cid_text(y)}
+    prepare, is_prepared, goes_on = TwoPhaseCommit._prepare, asyncio.Event(), asyncio.Event()
+
+    async def late(*arguments):
+        await prepare(*arguments)
+        if not is_prepared.is_set():
+            is_prepared.set()
+            await goes_on.wait()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(TwoPhaseCommit, "_prepare", late)
+        committing = asyncio.ensure_future(_finish(first))
+        await is_prepared.wait()
+        drop_claims_at(other)
+        rival = (
+            _finish(Session(third), (text, given)) if is_explicit else cypher(third, text, **given)
+        )
+        second = asyncio.ensure_future(rival)
+        await asyncio.sleep(0.2)
+        goes_on.set()
+        await asyncio.gather(committing, second)
+    assert sum(await read(other, x, y)) == 1, "both have acted under one lock"
+    await at_rest(world, watch, History())
+
+
+async def lock_beside_a_prepared_holder(world):
+    await _skew(world, "SET g._lock = true REMOVE g._lock", is_explicit=True)
+
+
+async def write_the_gate_of_a_prepared_holder(world):
+    await _skew(world, "SET g.n = 1", is_explicit=False)
