@@ -23,11 +23,14 @@ def test_both_levels_keep_their_guarantees_while_locks_are_dropped():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", [5, 12, 19])
-def test_read_committed_begins_when_the_cluster_version_rises(seed):
-    made = run(seed, seconds=20, pace=4, clients=0, bank_clients=0, isolation_clients=2)
-    assert any(line.endswith("is upgraded") for line in made.world.trace)
-    assert set(levels_of(made)) == {False, True}
+def test_read_committed_begins_when_the_cluster_version_rises():
+    """The upgrade comes at a random time, so one run may end before the version has risen."""
+    levels = set()
+    for seed in 5, 12, 19:
+        made = run(seed, seconds=20, pace=4, clients=0, bank_clients=0, isolation_clients=2)
+        assert any(line.endswith("is upgraded") for line in made.world.trace)
+        levels.update(levels_of(made))
+    assert levels == {False, True}
 
 
 def test_a_deletion_that_lost_its_locks_leaves_no_dangling_relationship():
