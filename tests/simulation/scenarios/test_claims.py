@@ -19,10 +19,17 @@ from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules import lock_waits, node_usage, progress
-from tests.simulation.schedules.lock_waits import HOLD, LOCK, outcome_of, transaction, waiting
+from tests.simulation.schedules.lock_waits import (
+    HOLD,
+    LOCK,
+    move_leader_of,
+    outcome_of,
+    transaction,
+    waiting,
+)
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import AGGREGATE, beside, cypher, with_rows
-from tests.simulation.schedules.steps import execute, hand_over, leading, read, transact, update
+from tests.simulation.schedules.steps import execute, read, transact, update
 
 pytestmark = pytest.mark.simulation
 
@@ -310,12 +317,6 @@ def test_a_waiter_fails_at_its_timeout_under_hold():
         assert await read(node, x) == [1]
 
     play(1, scenario, config=HOLD)
-
-
-async def move_leader_of(world, old, new):
-    for group in range(1, world.config.partition_count + 1):
-        if leading(world, group)[0] is old:
-            await hand_over(world, group, new)
 
 
 @pytest.mark.parametrize(("config", "fails"), [(SIM_CONFIG, False), (HOLD, True)])

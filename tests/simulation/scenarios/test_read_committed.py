@@ -12,8 +12,7 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.scenarios.test_claims import move_leader_of
-from tests.simulation.schedules.lock_waits import LOCK, outcome_of, waiting
+from tests.simulation.schedules.lock_waits import LOCK, move_leader_of, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import execute, read, update

@@ -11,7 +11,7 @@ from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
-from tests.simulation.schedules.steps import at_rest, read, transact, update
+from tests.simulation.schedules.steps import at_rest, hand_over, leading, read, transact, update
 
 HOLD = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, lock_waits="hold"))
 TWO_SLOTS = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, inflight_reads_max=2))
@@ -33,6 +33,12 @@ async def outcome_of(work):
         return await work
     except KotobaError as error:
         return error
+
+
+async def move_leader_of(world, old, new):
+    for group in range(1, world.config.partition_count + 1):
+        if leading(world, group)[0] is old:
+            await hand_over(world, group, new)
 
 
 async def transaction(node, *statements, **options):
