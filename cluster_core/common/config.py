@@ -250,8 +250,8 @@ class LimitConfig:
         "serializable", Subject.TIMEOUTS
     )
     """The isolation level of explicit write transactions that do not choose one. Under
-    read-committed, as in Neo4j, each statement sees a new snapshot, and programs need no
-    retries."""
+    read-committed, as in Neo4j, each statement sees a new snapshot, and a change of what it has
+    read fails no transaction."""
     body_bytes_max: int = _setting(16 << 20, Subject.REQUESTS, ge=1_024)
     """Maximum size of a request body, other than Cypher."""
     cypher_body_bytes_max: int = _setting(0, Subject.REQUESTS, ge=1_024)

@@ -230,12 +230,16 @@ class ClaimTable:
             return
         holder.begin_statement(statement)
         self._unindex(holder)
-        demoted, holder.granted = holder.granted, Claim()
+        demoted = Claim()  # oldest first, since a later search replaces one of its shape
         if with_kept:
-            demoted.add(holder.kept)
-            holder.kept = Claim()
+            demoted, holder.kept = holder.kept, Claim()
+        demoted.add(holder.granted)
+        holder.granted = Claim()
         self._index(holder, holder.kept)
-        if demoted:
+        if holder.wanted is not None:
+            demoted.add(holder.wanted)
+            holder.wanted = demoted
+        elif demoted:
             self._enqueue(holder, demoted)
         self._move(favoured, _Rank(Tier.DEADLOCK_WINNER, (next(self._promotions), 0)))
         self._grant_next()

@@ -13,7 +13,8 @@ A deadlock         One member queues its claims again, and goes on  That member 
                                                                     client has seen its locks
 =================  ===============================================  =========================
 
-A holder that is preempted loses all its claims, and is left with validation.
+A holder that is preempted loses all its claims, and is left with validation. A read committed
+transaction cannot be replayed after the winner, so in a deadlock it always fails as under ``hold``.
 
 Every member of a deadlock finds the cycle, and exactly one gives way: the youngest of those whose
 contested claim no client has seen, or else the youngest of all.
@@ -150,7 +151,8 @@ def decide(
     has_graph = waiter.owner.number in statuses
     if not has_graph or (cycle := cycle_to_break(waiter.owner, statuses)) is None:
         return Wait()
-    if lock_waits == "hold" and cycle.is_kept and not waiter.has_lost_deadlock:
+    may_lose_locks = lock_waits == "yield" and not waiter.owner.relies_on_locks
+    if cycle.is_kept and not (may_lose_locks or waiter.has_lost_deadlock):
         return Fail("deadlock")
     return Requeue(cycle)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -359,5 +360,44 @@ def test_a_lock_that_was_lost_can_be_taken_again():
         written = await waiting(update(other, x, n=2))
         await session.commit()
         await written
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("key", ["unique", "plain"])
+def test_merges_in_any_order_end_soon_and_fail_only_as_deadlocks(key):
+    async def scenario(world):
+        await prepared(world)
+        await cypher(world.nodes[0], UNIQUE)
+        random = Random(1)
+
+        async def tag(number):
+            session = session_at(world.nodes[number % 3])
+            for value in random.sample(range(6), 3):
+                await asyncio.sleep(random.random() / 20)
+                await session.run(f"MERGE (:Tag {{{key}: $value}})", value=value)
+            await session.commit()
+
+        async with asyncio.timeout(IDLE_S):
+            errors = [*filter(None, await asyncio.gather(*map(outcome_of, map(tag, range(8)))))]
+        assert 0 < len(errors) < 8
+        assert all(error.extra == {"reason": "deadlock"} for error in errors)
+        assert await cypher(world.nodes[0], "MATCH (t:Tag) RETURN count(t)") == [[6]]
+
+    play(1, scenario)
+
+
+def test_a_key_that_another_took_from_a_preempted_merge_is_a_conflict():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        await cypher(node, UNIQUE)
+        late, holder = session_at(node), session_at(other)
+        await late.run("MERGE (:Tag {unique: 1})")
+        await asyncio.sleep(IDLE_S)
+        await cypher(other, "MERGE (:Tag {unique: 1})")
+        await holder.run(INCREMENT, x=x)
+        undone = await waiting(outcome_of(late.run(INCREMENT, x=x)))
+        await holder.commit()
+        assert isinstance(await undone, Conflict)
 
     play(1, scenario)

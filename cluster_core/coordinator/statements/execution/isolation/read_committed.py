@@ -35,7 +35,15 @@ from cluster_core.coordinator.statements.reads.read_tracker import (
     ReadTracker,
 )
 from cluster_core.cypher.statements import CypherResult, Statement
-from cluster_core.errors import Conflict, NameTaken, NoLeader, Outdated
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    ConstraintViolated,
+    NameTaken,
+    NoLeader,
+    Outdated,
+)
+from cluster_core.graph.evaluation.conflict_causes import changed
 from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication.router import RETRY_DELAY_S
@@ -91,7 +99,7 @@ class ReadCommitted(Isolation):
         self.store.set_savepoint()
         for _ in range(2 * ATTEMPTS_MAX):  # each loss of claims may cost one more
             self.store.snapshot_reader.begin(deadline)
-            result = await self._run_once(statement)
+            result = await self._run_checked(statement, deadline)
             try:
                 if not self._may_lock(statement) or await self.locks.secure(statement, self.store):
                     return result
@@ -104,6 +112,16 @@ class ReadCommitted(Isolation):
             await self.locks.after_failure(self.store, deadline)
             await self.store.undo_statement(self.locks.floor)
         raise conflict(None, self.locks.loss)
+
+    async def _run_checked(self, statement: Statement, deadline: float) -> CypherResult:
+        """After a loss of locks, a duplicate may be another's use of a key that this one had."""
+        try:
+            return await self._run_once(statement)
+        except (AlreadyExists, ConstraintViolated):
+            await self.locks.confirm(deadline)
+            if self.locks.are_intact:
+                raise
+            raise self._conflict(changed("may have taken a unique key of this one")) from None
 
     async def _advance(self, deadline: float) -> None:
         if not self._has_changes:
