@@ -385,7 +385,7 @@ class Claimant:
                     raise self._deadlocked() if cause == "deadlock" else self._timed_out()
                 case _:
                     assert_never(decision)
-            if self._has_ended:
+            if self._has_ended or self._must_resend:
                 return Acquisition.NOT_GRANTED
         return Acquisition.CURRENT if is_current else Acquisition.STALE
 
@@ -413,6 +413,10 @@ class Claimant:
         self._requester.demote(
             Demotion(self.owner.number, self._statement, cycle.waiter, cycle.is_kept)
         )
+        if cycle.is_kept:
+            # Claims that it kept at later servers would be held out of order, and deadlock again.
+            self._requester.release(0)
+            self._must_resend = True
         self.blockers = []
 
     def _count_deadlock(self) -> None:

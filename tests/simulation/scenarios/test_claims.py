@@ -1,6 +1,7 @@
 """Tests of claims: progress beside other writers, locks that hold, and what waiters do."""
 
 import asyncio
+from random import Random
 
 import pytest
 
@@ -429,3 +430,25 @@ def test_only_so_many_writes_wait_for_locks():
         await blocked
 
     play(1, scenario, config=lock_waits.FOUR_WRITES)
+
+
+@pytest.mark.parametrize("seed", [1, 11])
+def test_deadlocks_of_reservations_end_without_a_preemption(seed):
+    async def scenario(world):
+        await prepared(world)
+        random = Random(seed)
+
+        async def tag(number):
+            session = Session(world.nodes[number % 3], eager_constraints=True)
+            ((post,),) = await session.run("CREATE (p:Post) RETURN elementId(p)")
+            for value in random.sample(range(10), 3):
+                await asyncio.sleep(random.random() / 20)
+                merge = "MERGE (t:Tag {id: $value}) MERGE (x)-[:HAS]->(t) RETURN t"
+                await session.run(f"{X} {merge}", x=post, value=value)
+            await session.commit()
+
+        async with asyncio.timeout(IDLE_S):
+            outcomes = await asyncio.gather(*map(outcome_of, map(tag, range(8))))
+        assert None in outcomes
+
+    play(seed + 1, scenario)
