@@ -158,18 +158,23 @@ def _dev(
     backup_targets: Annotated[
         str, typer.Option(help="Comma-separated folders and buckets that backups may use.")
     ] = "",
+    isolation: Annotated[
+        Literal["serializable", "read-committed"],
+        typer.Option(help="Isolation level of explicit transactions."),
+    ] = "serializable",
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
 
-    imports = {
+    settings = {
         "import_dir": import_dir.absolute(),
         "import_hosts": import_hosts,
         "import_mirrors": import_mirrors,
         "export_dir": export_dir or "",
         "backup_targets": backup_targets,
+        "isolation": isolation,
     }
-    dev(nodes, port, data_dir, bolt_port, imports)
+    dev(nodes, port, data_dir, bolt_port, settings)
 
 
 @server_app.command("certs")

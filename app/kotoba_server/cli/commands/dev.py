@@ -39,11 +39,11 @@ def dev(
     port: int,
     data_dir: Path | None,
     bolt_port: int | None = None,
-    imports: Mapping[str, object] | None = None,
+    settings: Mapping[str, object] | None = None,
 ) -> None:
     """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
 
-    ``imports`` are the settings of ``LOAD CSV``, exports and backups.
+    ``settings`` are those of ``LOAD CSV``, exports, backups and isolation.
     """
     _check_ports(port, nodes)
     stopped = _stop_event()
@@ -56,7 +56,7 @@ def dev(
             nodes,
             port=port,
             folder=data_dir,
-            options=imports,
+            options=settings,
             bolt_port=bolt_port,
             variables={name: os.environ[name] for name in _FIRST_USER if name in os.environ},
         ) as cluster:
