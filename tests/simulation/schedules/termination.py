@@ -61,7 +61,7 @@ async def terminate_around_a_commit(world: World) -> None:
         return transaction
 
     transaction = await node.ask(begin)
-    held = HeldUp(transaction, "_commit")
+    held = HeldUp(transaction, "_commit_changes")
     committing = asyncio.create_task(node.ask(lambda _: transaction.commit()))
     await held.begun()
     assert await _terminate(other) == "terminated"
