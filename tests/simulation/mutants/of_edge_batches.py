@@ -16,6 +16,7 @@ from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.edge_batches import (
     bundle_namesakes,
+    bundle_overlapping_merges,
     bundle_what_fails,
     commit_and_hear_nothing,
     import_on_slow_servers,
@@ -153,9 +154,9 @@ MUTANTS = [
         broken=bundles_duplicate_merges,
         area=AREA,
         rule="a bundle has no two merges of the same edge",
-        scenario=WEAVING,
-        checker="edge batches",
-        within=10,
+        scenario=Everywhere(bundle_overlapping_merges),
+        checker="schedule",
+        within=3,
         quick=False,
     ),
     Mutant(

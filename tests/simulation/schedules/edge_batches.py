@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError, NotFound, OutcomeUnknown
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge
 from cluster_core.graph.model.entities import Edge
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, OperationResult
 from cluster_core.scan.plan import FindEdges
@@ -25,6 +26,7 @@ from tests.simulation.schedules.steps import are_there, at_home, at_rest, leadin
 
 __all__ = [
     "bundle_namesakes",
+    "bundle_overlapping_merges",
     "bundle_what_fails",
     "commit_and_hear_nothing",
     "import_during_an_election",
@@ -55,6 +57,24 @@ async def bundle_namesakes(world: World) -> None:
         made = _results(await _send(node, edges))
         assert await are_there(node, *(one.digest for one in made)), "one took another's place"
         await at_rest(world, watch, History())
+
+
+async def bundle_overlapping_merges(world: World) -> None:
+    """A merge without a key finds the edge that one with a key has created earlier in the batch.
+
+    Their subjects differ, so nothing but the bundle's own check keeps them apart.
+    """
+    watch = Watch(world)
+    edges = _between((await at_home(world)).values())
+    merges = [
+        FindingOperation(MergeEdge(label="TIED", source=one.source, target=one.target, key=key))
+        for key in ({"since": 2020}, {})
+        for one in edges
+    ]
+    outcomes = await leading(world, 1)[0].ask(lambda cluster: cluster.execute_batch(merges))
+    merged = [one.digest for one in _results(outcomes)]
+    assert merged[: len(edges)] == merged[len(edges) :], "merges have made an edge twice"
+    await at_rest(world, watch, History())
 
 
 async def lose_a_participant(world: World, copies: int = 1) -> None:
