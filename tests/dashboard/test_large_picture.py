@@ -8,7 +8,7 @@ import pytest
 
 from kotoba_client import Client, CreateEdge, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, drawn, eventually, expect, place_of, run
+from tests.dashboard.visit import CORE, Visitor, drawn, eventually, expect, place_of, run
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -26,6 +26,9 @@ HELD_WORKER: Final = """() => {
   };
 }"""
 """Blocks the layout worker until ``release()`` is called, to simulate a slow layout."""
+
+NODE_IN_FRONT: Final = f"() => {CORE}.nodes().sortByZIndex().last().data('name')"
+"""Any other node may lie under a caption, which takes the click."""
 
 
 @pytest.fixture
@@ -61,5 +64,7 @@ def test_the_page_stays_responsive_while_laying_out_two_thousand_nodes(
     page.evaluate("release()")
     eventually(lambda: len(drawn(page)["nodes"]) == NODES)
     page.get_by_role("button", name="Close").click()
-    page.mouse.click(*place_of(page, "n0"))
-    expect(page.get_by_label("Selected").get_by_role("heading", level=2)).to_have_text("n0")
+    place_of(page, "n0")  # captions are chosen anew after the resize
+    in_front = page.evaluate(NODE_IN_FRONT)
+    page.mouse.click(*place_of(page, in_front))
+    expect(page.get_by_label("Selected").get_by_role("heading", level=2)).to_have_text(in_front)

@@ -12,6 +12,7 @@ from tests.documents import ROOT
 
 __all__ = [
     "BROWSER",
+    "CORE",
     "OPTIONS",
     "PATIENCE_MS",
     "Visitor",
