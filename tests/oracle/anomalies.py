@@ -152,7 +152,8 @@ ANOMALIES: Final = {
             ("b", _count("= 200")),
             ("b", COMMIT),
         ),
-        lambda run: run.reads("b") == [1],
+        # A scan that reaches account 1 only after the wait deletes both. No serial order does.
+        lambda run: run.reads("b") == [1] or not run.balances,
     ),
     "P4, in the client": Anomaly(
         _schedule(
