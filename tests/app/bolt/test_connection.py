@@ -239,6 +239,7 @@ async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
         "eager_constraints": True,
         "integer_ids": True,
         "stream": True,
+        "isolation": None,
     }
 
 
