@@ -1,8 +1,8 @@
 """Entry point of the Cypher engine: statement preparation and the plan cache.
 
-A statement is parsed and bound once, cached by its database and text, and planned again when the
-statistics change. It has two plans: one reads the store, and its estimated cost decides whether and
-how long the statement waits for the column cache; the other reads the cache.
+A statement is parsed and bound once, cached by its database and text, and replanned when its plan
+is stale (``planner/staleness.py``). It has two plans: one reads the store, and its estimated cost
+decides whether and how long the statement waits for the column cache; the other reads the cache.
 On a sharded cache, that plan may start by sending a fragment to other servers, which plan it again.
 
 Texts that differ only in lifted literals (``parser/literals.py``) are copies of one *template*, and
@@ -56,6 +56,7 @@ from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.cardinality import is_skewed
 from cluster_core.cypher.planner.folding import Folder
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement, with_variants
+from cluster_core.cypher.planner.staleness import PlanBasis
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.runtime.cached.fragments import answer_of
@@ -277,7 +278,7 @@ class _QueryProgram:
         rewrite(self._query, self._info, known)
         self._answers, self._folder = known.answers, Folder(known.open) if known.open else None
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
-        self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
+        self._planned: dict[Hashable, tuple[PlanBasis, Plan]] = {}
         """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
         self._splits: list[Split | None] = []
 
@@ -487,10 +488,10 @@ class _QueryProgram:
         stats = await store.graph_stats(self._labels, self._types)
         stats = stats._replace(cached=store.cache_statistics())
         planned = self._planned.get(request.anchor)
-        if planned is None or planned[0] != stats:
+        if planned is None or planned[0].accepted != stats:
             work = partial(plan_fragment, self._query, self._info, self.text)
             work = partial(work, split=split, anchor=request.anchor)
-            planned = await self._replan(request.anchor, stats, partial(with_variants, work, stats))
+            planned = await self._replan_if_stale(request.anchor, stats, work)
         plan = await self._variant(planned[1], run.parameters)
         if (view := await store.columns(request.cost, plan.properties, run.spend)) is None:
             raise NoRoom("the column cache is not ready")
@@ -640,20 +641,29 @@ class _QueryProgram:
         split: Split | None = None,
         overlaid: tuple[int, ...] = (),
     ) -> Plan:
-        """Return a plan. It depends only on the text and the statistics, not on earlier runs."""
+        """Return a plan for these statistics: the same object until it is stale."""
         key = cached, split is None, stats and bool(stats.nodes), overlaid
         planned = self._planned.get(key)
-        if planned is None or planned[0] != stats:
+        if planned is None or planned[0].accepted != stats:
             work = partial(plan_statement, self._query, self._info, self.text)
             work = partial(work, cached=cached, split=split, overlaid=overlaid)
-            planned = await self._replan(key, stats, partial(with_variants, work, stats))
+            planned = await self._replan_if_stale(key, stats, work)
         return planned[1]
 
-    async def _replan(
-        self, key: Hashable, stats: GraphStatistics | None, work: Callable[[], Plan]
-    ) -> tuple[GraphStatistics | None, Plan]:
-        planned = self._planned[key] = stats, await self._planning(work)
-        return planned
+    async def _replan_if_stale(
+        self,
+        key: Hashable,
+        stats: GraphStatistics | None,
+        plan: Callable[[GraphStatistics | None], Plan],
+    ) -> tuple[PlanBasis, Plan]:
+        def work() -> tuple[PlanBasis, Plan]:
+            planned = self._planned.get(key)
+            if planned is None or not planned[0].revalidate(stats):
+                basis = PlanBasis(stats)
+                planned = self._planned[key] = basis, with_variants(plan, basis.recording)
+            return planned
+
+        return await self._planning(work)
 
     def _planning(self, work: Callable[[], T]) -> Awaitable[T]:
         return _in_thread_if_long(len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs, work)

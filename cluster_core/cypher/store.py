@@ -220,6 +220,8 @@ class GraphStatistics(NamedTuple):
     """By how much the parameters differ from the averages (``planner/sniffing.py``). The planner
     adds 1 for each further average that it assumes.
     """
+    epoch: object = None
+    """Identifies the source of the samples. No plan is kept from one epoch to another."""
 
 
 class BatchOutcome(NamedTuple):

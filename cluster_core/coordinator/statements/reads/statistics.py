@@ -100,6 +100,8 @@ class Sampler:
         self._asks_again_at = 0.0
         self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
         """Each sample with its expiry, in event loop time."""
+        self.epoch = object()
+        """Keeps the plans of one sampler from another, since a process has one plan cache."""
         router.rpc.serve(_SAMPLE, lambda _, request: self._draw_here(*request))
 
     async def of_each(self, kind: int, labels: Iterable[str]) -> dict[str | None, Sample]:
@@ -126,7 +128,8 @@ class Sampler:
         return sample
 
     def discard(self, label: str | None) -> None:
-        """Forget the samples of ``label``, or all."""
+        """Forget the samples of ``label``, or all, and make the database's plans stale."""
+        self.epoch = object()
         self._known = {key: it for key, it in self._known.items() if label not in (None, key[1])}
 
     async def _draw(self, kind: int, label: str | None) -> Sample | None:

@@ -21,7 +21,8 @@ class StoreSchema(StoreCacheAccess):
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
         indexes = self._schema.ready([*labels, *types])
-        return GraphStatistics(nodes, edges, indexes, self.cache_statistics() if types else None)
+        cached = self.cache_statistics() if types else None
+        return GraphStatistics(nodes, edges, indexes, cached, None, sampler.epoch)
 
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         return self._schema.ready(labels)
