@@ -1,6 +1,7 @@
 """Mutants of read committed: of its snapshots, its locks, and the checks of its commit."""
 
 from cluster_core.coordinator.statements.execution import transactions
+from cluster_core.coordinator.statements.execution.history import Observation
 from cluster_core.coordinator.statements.execution.isolation import statement_locks
 from cluster_core.coordinator.statements.execution.isolation.read_committed import ReadCommitted
 from cluster_core.coordinator.statements.execution.isolation.statement_claims import (
@@ -16,6 +17,7 @@ from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.storage import keys
 from cluster_core.txn import atomic, participant
 from cluster_core.txn.claims import leader
+from cluster_core.txn.claims.claimant import Claimant
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import lost_locks, read_committed
@@ -82,6 +84,16 @@ def validates_only_what_it_locks(patch):
     patch.setattr(StatementLocks, "_are_reads_current", current)
 
 
+def ignores_the_floor_of_a_grant(patch):
+    """The run after a wait accepts any strong snapshot."""
+    patch.setattr(StatementLocks, "floor", 0)
+
+
+def replays_with_other_results(patch):
+    """A replay counts although ``LIMIT 1`` has chosen another node than the client saw."""
+    patch.setattr(Observation, "equals", lambda *_: True)
+
+
 def reads_committed_beside_older_servers(patch):
     """The level is available at any cluster version."""
     patch.setattr(transactions, "READ_COMMITTED", 0)
@@ -125,6 +137,11 @@ def reserves_no_missed_search(patch):
         return builder_of(self, store)
 
     patch.setattr(StatementLocks, "_builder_of", as_for_create)
+
+
+def keeps_an_abandoned_reservation(patch):
+    """The searches that a statement has reserved for its next run stay so after its response."""
+    patch.setattr(Claimant, "narrow", lambda *_: None)
 
 
 # Lost locks.
@@ -306,6 +323,24 @@ MUTANTS = [
         "all reads of a statement are validated after its grant",
         read_committed.read_while_waiting_for_a_lock,
         "older than the lock",
+    ),
+    _seen_by(
+        ignores_the_floor_of_a_grant,
+        "a snapshot is not below the commit of the lock's previous holder",
+        read_committed.get_a_snapshot_from_before_the_grant,
+        "older than the grant",
+    ),
+    _seen_by(
+        replays_with_other_results,
+        "a transaction commits the choice that its client saw",
+        read_committed.take_a_job_that_a_replay_would_not,
+        "another job",
+    ),
+    _seen_by(
+        keeps_an_abandoned_reservation,
+        "a reservation for another run ends with its statement",
+        read_committed.insert_after_a_reserving_run,
+        "outlives",
     ),
     _seen_by(
         reads_committed_beside_older_servers,

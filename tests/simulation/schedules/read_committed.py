@@ -1,12 +1,15 @@
 """Schedules for read committed transactions: what their statements see, and whom they wait for."""
 
 import asyncio
+from unittest.mock import patch
 
 from cluster_core.common.versioning.versions import READ_COMMITTED
+from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import DeleteNode
 from cluster_core.topology.membership.handshake import SPOKEN, Protocols
 from tests.simulation.clients.workload import History
-from tests.simulation.schedules.lock_waits import LOCK, waiting
+from tests.simulation.schedules.lock_waits import LOCK, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import at_rest, execute, hang_syncs, update
@@ -16,6 +19,9 @@ LINK = f"{BOTH} CREATE (x)-[:LINK]->(y)"
 DELETE = "MATCH (x) WHERE elementId(x) = $x DETACH DELETE x"
 MERGE = "MERGE (t:Tag {name: 'red'})"
 TAGS = "MATCH (t:Tag) RETURN count(t)"
+JOBS = "UNWIND range(1, 3) AS id CREATE (:Job {id: id, free: true})"
+TAKE_JOB = """MATCH (j:Job {free: true}) WHERE j.id >= $first WITH j ORDER BY j.id LIMIT 1
+    SET j.free = false RETURN j.id"""
 
 
 def read_committed(node, **options):
@@ -82,6 +88,60 @@ async def follow_a_commit_in_flight(world):
     await holder.commit()
     assert await incremented == [[2]], "the holder misses its predecessor's write"
     await waiter.commit()
+    await at_rest(world, watch, History())
+
+
+async def get_a_snapshot_from_before_the_grant(world):
+    """The rounds promise only acknowledged writes, so the schedule serves the oldest they may."""
+    watch, ((node, _), (other, x), _) = await prepared(world)
+    holder, take, served = Session(other), SnapshotRounds.now, []
+
+    async def repeating_the_first(rounds, deadline):
+        served.append(served[0] if len(served) == 1 else await take(rounds, deadline))
+        return served[-1]
+
+    await holder.run(INCREMENT, x=x)
+    with patch.object(SnapshotRounds, "now", repeating_the_first):
+        incremented = await waiting((waiter := read_committed(node)).run(INCREMENT, x=x))
+        await holder.commit()
+        assert await incremented == [[2]], "a snapshot is older than the grant"
+    await waiter.commit()
+    await at_rest(world, watch, History())
+
+
+async def take_a_job_that_a_replay_would_not(world):
+    """An earlier job appears after the client has seen its own. Only serializable may fail."""
+    watch, ((node, _), (other, _), _) = await prepared(world)
+    for isolation in "read-committed", "serializable":
+        await cypher(node, JOBS)
+        worker = Session(node, isolation=isolation)
+        assert await worker.run(TAKE_JOB, first=0) == [[1]]
+        await cypher(other, "CREATE (:Job {id: 0, free: true})")
+        outcome = await outcome_of(worker.commit())
+        taken = await cypher(node, "MATCH (j:Job {free: false}) RETURN j.id")
+        has_failed = isolation == "serializable" and isinstance(outcome, Conflict)
+        assert taken == ([] if has_failed else [[1]]), "another job is taken than the client saw"
+        await cypher(node, "MATCH (j:Job) DELETE j")
+    await at_rest(world, watch, History())
+
+
+async def insert_after_a_reserving_run(world):
+    """The worker loses two jobs to others, so it reserves its search for the third run."""
+    watch, ((node, _), (other, _), (third, _)) = await prepared(world)
+    await cypher(node, JOBS)
+    rivals, worker = [read_committed(other), read_committed(third)], read_committed(node)
+    for job, rival in enumerate(rivals, 1):
+        await rival.run(TAKE_JOB, first=job)
+    taken = worker.run(TAKE_JOB, first=1)
+    for rival in rivals:
+        taken = await waiting(taken)
+        await rival.commit()
+    assert await taken == [[3]]
+    insert = asyncio.ensure_future(cypher(other, "CREATE (:Job {id: 4, free: true})"))
+    await asyncio.sleep(1)
+    assert insert.done(), "a reservation outlives its statement"
+    await insert
+    await worker.commit()
     await at_rest(world, watch, History())
 
 
