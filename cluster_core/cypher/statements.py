@@ -81,7 +81,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Traits(NamedTuple):
-    """What concurrency control needs to know of a statement's text."""
+    """The properties of a statement's text on which concurrency control depends."""
 
     reads_graph: bool = False
     """It has a pattern or a procedure."""

@@ -64,7 +64,7 @@ def test_the_page_stays_responsive_while_laying_out_two_thousand_nodes(
     page.evaluate("release()")
     eventually(lambda: len(drawn(page)["nodes"]) == NODES)
     page.get_by_role("button", name="Close").click()
-    place_of(page, "n0")  # captions are chosen anew after the resize
+    place_of(page, "n0")  # captions are chosen again after the resize
     in_front = page.evaluate(NODE_IN_FRONT)
     page.mouse.click(*place_of(page, in_front))
     expect(page.get_by_label("Selected").get_by_role("heading", level=2)).to_have_text(in_front)

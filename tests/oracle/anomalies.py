@@ -21,7 +21,7 @@ _ACCOUNTS: Final = Graph(
 
 
 class _Run(NamedTuple):
-    """What the clients of a schedule have observed."""
+    """The observations of a schedule's clients."""
 
     schedule: Schedule
     trace: Trace

@@ -56,7 +56,7 @@ be too late for it, and would delay the others."""
 
 
 class Status(msgspec.Struct, array_like=True, frozen=True):
-    """What the coordinator of a transaction reports of it, in response to a probe."""
+    """The state of a transaction, as its coordinator reports it in response to a probe."""
 
     statement: int
     is_idle: bool

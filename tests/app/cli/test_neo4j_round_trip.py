@@ -225,7 +225,7 @@ KEY_BYTES = {
     "point({x: 1, y: 2})": (20, 38),
     "point({x: 1, y: 2, z: 3})": (28, 54),
 }
-"""What a value, and a list of two, take from the 8,164 bytes of a string in the same key."""
+"""The bytes that a value, and a list of two, take from the 8,164 of a string in the same key."""
 COMPOSITE = "INDEX {0} FOR (n:{0}) ON (n.text, n.other)"
 KEYWORD = "OPTIONS {{indexConfig: {{`fulltext.analyzer`: 'keyword'}}}}"
 LONGEST_TEXTS = [

@@ -1,8 +1,8 @@
-"""What counts as a regression of a schedule.
+"""The rules that define a regression of a schedule.
 
 1. As long as the previous release and Neo4j have the same events, the subject must have them too.
    From their first difference on, they run different histories.
-2. If the two end with the same results and graph, whoever has waited, so must the subject.
+2. If the two end with the same results and graph, regardless of waits, so must the subject.
 3. As an exception to 1, a transaction may fail with ``Outdated`` if the previous release gave it
    other results than Neo4j, or stored another graph.
 4. As an exception to 2, a commit may fail with ``Outdated`` if the previous release held back

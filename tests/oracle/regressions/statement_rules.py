@@ -1,4 +1,4 @@
-"""What counts as a regression of a case.
+"""The rules that define a regression of a case.
 
 1. Where the previous release agrees with Neo4j, the subject must agree.
 2. If the previous release stores one result on equal graphs with different CIDs, so must the

@@ -228,7 +228,7 @@ def guards_no_read_lock(patch):
 
 
 def validates_guards_from_the_last_snapshot(patch):
-    """What happened between a guard's statement and the last one goes unnoticed."""
+    """A change between a guard's statement and the last one goes unnoticed."""
     patch.setattr(ReadCommitted, "_validate", _skip)
 
 
@@ -252,7 +252,7 @@ def commits_operations_without_a_read_set(patch):
         patch,
         ReadCommitted,
         "_prepare_read_set",
-        lambda self: self.store.snapshot_reader.track_anew(),
+        lambda self: self.store.snapshot_reader.restart_tracking(),
     )
 
 

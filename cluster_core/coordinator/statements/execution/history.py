@@ -51,7 +51,7 @@ class ReplayDiffers(Conflict):
 
 
 class Observation:
-    """What a client has received of one result. A streamed one may not have reached its end."""
+    """A hash of one result, as far as its client has received it."""
 
     def __init__(self) -> None:
         self.row_count = 0

@@ -39,7 +39,7 @@ class StaleLock:
         self._context = context
         self._history = history
         self._writes = history.writes()
-        """What the shadow must repeat: the earlier statements with effects, and all later ones."""
+        """The statements for the shadow to repeat: earlier ones with effects, and all later."""
         self._applied = 0
         self._statements = 0
         """The number of statements under the lock that write, with the one that took it."""

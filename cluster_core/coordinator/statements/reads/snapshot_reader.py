@@ -215,9 +215,9 @@ class SnapshotReader:
         self.oldest = max(self.oldest, self.timestamp, oldest)
         self.snapshot, self._gather, self._has_asked = None, None, False
         self._unused_at.clear()
-        self.track_anew()
+        self.restart_tracking()
 
-    def track_anew(self) -> ReadTracker:
+    def restart_tracking(self) -> ReadTracker:
         """Begin an empty read set. The earlier tracker keeps what it has."""
         self.read_tracker, self._read_log = ReadTracker(self._reads.partitions), None
         return self.read_tracker

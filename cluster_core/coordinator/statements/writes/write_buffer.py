@@ -104,7 +104,7 @@ class _Savepoint(NamedTuple):
     earlier_states: dict[bytes, _State | None]
     """Filled by the next statement, for each element that it changes."""
     newly_locked: dict[bytes, Element]
-    """What the next statement locks, perhaps again."""
+    """The elements that the next statement locks, perhaps again."""
 
 
 class WriteBuffer:

@@ -26,7 +26,7 @@ __all__ = ["Isolation", "TransactionScope"]
 
 
 class TransactionScope(NamedTuple):
-    """What an isolation level needs of its transaction."""
+    """The parts of a transaction that its isolation level uses."""
 
     context: StatementContext
     admission: Admission

@@ -140,7 +140,7 @@ class ReadCommitted(Isolation):
                 await self.store.require_same_bases()  # or the statement would see a mixture
             except Outdated as error:
                 raise self._conflict(error) from None
-            self.store.snapshot_reader.track_anew()
+            self.store.snapshot_reader.restart_tracking()
 
     async def remember(self, statement: Statement, result: CypherResult) -> None:
         store = self.store

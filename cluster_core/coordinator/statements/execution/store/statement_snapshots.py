@@ -95,7 +95,10 @@ class StoreSnapshots(StoreWrites):
 
         A write set checks that by itself, but operations and segments rely on the read set.
         """
-        tracker, partitions = self.snapshot_reader.track_anew(), self._context.router.partitions
+        tracker, partitions = (
+            self.snapshot_reader.restart_tracking(),
+            self._context.router.partitions,
+        )
         stored = map(self.changes.touched.__getitem__, list(self.changes.superseded))
         async for elements in in_slices(stored, CHUNK):
             for kind, of_kind in _by_kind(elements):
