@@ -8,7 +8,7 @@ predicates.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import (
@@ -148,7 +148,7 @@ class GroupMember(NamedTuple):
 
 
 @dataclass(slots=True)
-class Clause:
+class _Clause:
     group: GroupMember | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
@@ -188,7 +188,7 @@ class IdComparison(Expression):
 
 
 @dataclass(slots=True)
-class Match(Clause):
+class Match(_Clause):
     graph: Graph
     optional: bool = False
     continues_match: bool = False
@@ -196,13 +196,13 @@ class Match(Clause):
 
 
 @dataclass(slots=True)
-class Unwind(Clause):
+class Unwind(_Clause):
     source: Expression
     slot: int
 
 
 @dataclass(slots=True)
-class LoadCsv(Clause):
+class LoadCsv(_Clause):
     url: Expression
     format: CsvFormat
     slot: int
@@ -211,7 +211,7 @@ class LoadCsv(Clause):
 
 
 @dataclass(slots=True)
-class Projection(Clause):
+class Projection(_Clause):
     """``WITH`` or ``RETURN``. The fields are in evaluation order."""
 
     values: list[Assignment] = field(default_factory=list)
@@ -262,25 +262,25 @@ class Projection(Clause):
 
 
 @dataclass(slots=True)
-class Filter(Clause):
+class Filter(_Clause):
     """The ``WHERE`` of a ``WITH``, as a conjunction."""
 
     conditions: list[Expression]
 
 
 @dataclass(slots=True)
-class Create(Clause):
+class Create(_Clause):
     elements: list[NewNode | NewRelationship]
     paths: list[NamedPath]
 
 
 @dataclass(slots=True)
-class Update(Clause):
+class Update(_Clause):
     changes: list[Change]
 
 
 @dataclass(slots=True)
-class Merge(Clause):
+class Merge(_Clause):
     graph: Graph
     create: Create
     on_create: list[Change]
@@ -288,13 +288,13 @@ class Merge(Clause):
 
 
 @dataclass(slots=True)
-class Delete(Clause):
+class Delete(_Clause):
     targets: list[Expression]
     detach: bool
 
 
 @dataclass(slots=True)
-class Foreach(Clause):
+class Foreach(_Clause):
     source: Expression
     slot: int
     clauses: list[Clause]
@@ -316,7 +316,7 @@ class Batching:
 
 
 @dataclass(slots=True)
-class CallSubquery(Clause):
+class CallSubquery(_Clause):
     query: Query
     optional: bool
     batching: Batching | None
@@ -325,10 +325,34 @@ class CallSubquery(Clause):
 
 
 @dataclass(slots=True)
-class CallProcedure(Clause):
+class CallProcedure(_Clause):
     procedure: Procedure
     arguments: list[Expression]
     yields: list[tuple[int, int]]
     """Pairs of a slot and the index of the procedure output that it receives."""
     where: Expression | None
     optional: bool
+
+
+@dataclass(slots=True)
+class Deduplicate(_Clause):
+    """May drop a row that has the same ``slots`` as an earlier one. Only rewrite rules add it."""
+
+    slots: list[int]
+
+
+Write: TypeAlias = Create | Merge | Update | Delete
+Clause: TypeAlias = (
+    Match
+    | Filter
+    | Projection
+    | Unwind
+    | Deduplicate
+    | LoadCsv
+    | CallSubquery
+    | CallProcedure
+    | Foreach
+    | Write
+)
+"""A closed union. An analysis without a safe default ends its ``match`` with ``assert_never``, so
+the type checker lists the places that a new member needs."""

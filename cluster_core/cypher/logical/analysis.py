@@ -3,10 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, assert_never
 
-from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.bound_tree import Graph, Nested, NewRelationship
+from cluster_core.cypher.binder.bound_tree import (
+    CallProcedure,
+    Create,
+    Delete,
+    Foreach,
+    Graph,
+    LoadCsv,
+    Merge,
+    Nested,
+    NewRelationship,
+    Update,
+    Write,
+)
 from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
 from cluster_core.cypher.logical.operators import (
     CallSubquery,
@@ -25,6 +36,7 @@ from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 
 __all__ = [
     "DISTANCE_MAX",
+    "children",
     "end_references",
     "expressions_of",
     "free_slots",
@@ -75,14 +87,16 @@ def expressions_of(operator: Operator) -> list[Expression]:
                 operator.skip,
                 operator.limit,
             ]
-        case Unwind(source) | bound_tree.Foreach(source) | bound_tree.LoadCsv(source):
+        case Unwind(source) | Foreach(source) | LoadCsv(source):
             found = [source]
-        case bound_tree.CallProcedure():
+        case CallProcedure():
             found = [*operator.arguments, operator.where]
-        case CallSubquery(batching=bound_tree.Batching(rows, concurrency, retry_s=retry_s)):
-            found = [rows, concurrency, retry_s]
-        case _:
+        case CallSubquery(batching=batching):
+            found = [batching.rows, batching.concurrency, batching.retry_s] if batching else []
+        case Create() | Merge() | Update() | Delete():
             found = list(_in_write(operator))
+        case _:
+            assert_never(operator)
     position = operator.group and operator.group.position
     return [expression for expression in (*found, position) if expression is not None]
 
@@ -93,19 +107,21 @@ def _in_graph(graph: Graph) -> list[Expression]:
     return [*joined, *graph.conditions, *graph.link_conditions]
 
 
-def _in_write(operator: Operator) -> Iterator[Expression | None]:
+def _in_write(operator: Write) -> Iterator[Expression | None]:
     match operator:
-        case bound_tree.Create(elements):
+        case Create(elements):
             for element in elements:
                 yield from (element.properties, *element.dynamic)
                 if isinstance(element, NewRelationship):
                     yield from (Slot(element.source), Slot(element.target))
-        case bound_tree.Merge(graph, create, on_create, on_match):
+        case Merge(graph, create, on_create, on_match):
             yield from (*_in_graph(graph), *_in_write(create), *_in_changes(on_create + on_match))
-        case bound_tree.Update(changes):
+        case Update(changes):
             yield from _in_changes(changes)
-        case bound_tree.Delete(targets):
+        case Delete(targets):
             yield from targets
+        case _:
+            assert_never(operator)
 
 
 def _in_changes(changes: list[Change]) -> Iterator[Expression]:
@@ -121,10 +137,19 @@ def nested_in(expressions: Iterable[Expression]) -> list[Nested]:
     return [part for whole in expressions for part in whole.walk() if isinstance(part, Nested)]
 
 
-def _children(operator: Operator) -> list[Operator]:
-    if isinstance(operator, CallSubquery):
-        return operators_of(operator.query)
-    return operator.clauses if isinstance(operator, bound_tree.Foreach) else []
+def children(operator: Operator) -> list[Operator]:
+    """Return the operators in an operator's body, without those of subquery expressions."""
+    match operator:
+        case Match() | Projection() | Filter() | Unwind() | Deduplicate():
+            return []
+        case CallSubquery(query):
+            return operators_of(query)
+        case Foreach():
+            return operator.clauses
+        case Create() | Merge() | Update() | Delete() | LoadCsv() | CallProcedure():
+            return []
+        case _:
+            assert_never(operator)
 
 
 # Slots
@@ -132,30 +157,34 @@ def _children(operator: Operator) -> list[Operator]:
 
 def slots_bound(operator: Operator) -> set[int]:
     """Return the slots that an operator assigns."""
-    slots: Iterable[int | None] = ()
+    slots: Iterable[int | None]
     match operator:
-        case Match(graph) | bound_tree.Merge(graph):
+        case Match(graph) | Merge(graph):
             slots = graph.declares
         case Projection():
             results = (pair for pair in operator.results if pair[1] != Slot(pair[0]))
             assigned = (*operator.computed, *operator.aggregates, *results)
             slots = [*(slot for slot, _ in assigned), operator.row_number]
-        case Unwind() | bound_tree.Foreach():
+        case Unwind() | Foreach():
             slots = [operator.slot]
         case CallSubquery(query, _, batching):
             slots = [*query.columns.values(), batching.status if batching else None]
-        case bound_tree.CallProcedure():
+        case CallProcedure():
             slots = dict(operator.yields)
-        case bound_tree.LoadCsv():
+        case LoadCsv():
             slots = [operator.slot, operator.number_slot, operator.path_slot]
-        case bound_tree.Create(elements, paths):
+        case Create(elements, paths):
             slots = [element.slot for element in elements] + [path.slot for path in paths]
+        case Filter() | Deduplicate() | Update() | Delete():
+            slots = []
+        case _:
+            assert_never(operator)
     return {slot for slot in slots if slot is not None}
 
 
 def slots_read(operator: Operator) -> set[int]:
     """Return the slots of its input that an operator reads, also within its subqueries."""
-    slots = free_slots(_children(operator)).union(*map(slots_of, expressions_of(operator)))
+    slots = free_slots(children(operator)).union(*map(slots_of, expressions_of(operator)))
     for link in operator.graph.links if isinstance(operator, Match) else ():
         slots.difference_update(dict(link.each), link.groups)
     return slots - slots_bound(operator)
@@ -181,30 +210,36 @@ def references(operators: Iterable[Operator]) -> Iterator[int]:
                 elif isinstance(part, Nested):
                     yield from part.query.columns.values()
                     yield from references(operators_of(part.query))
-        yield from references(_children(operator))
+        yield from references(children(operator))
 
 
 def end_references(operators: Iterable[Operator]) -> Iterator[int]:
     """Yield those :func:`references` that name a node as the end of a new relationship."""
     for operator in operators:
-        if isinstance(operator, bound_tree.Merge):
+        if isinstance(operator, Merge):
             yield from (it for it in operator.graph.nodes if it not in operator.graph.declares)
-        create = operator.create if isinstance(operator, bound_tree.Merge) else operator
-        for element in create.elements if isinstance(create, bound_tree.Create) else ():
+        create = operator.create if isinstance(operator, Merge) else operator
+        for element in create.elements if isinstance(create, Create) else ():
             if isinstance(element, NewRelationship):
                 yield from (element.source, element.target)
-        yield from end_references(_children(operator))
+        yield from end_references(children(operator))
 
 
 # Effects
 
 
 def writes(operator: Operator) -> bool:
-    if isinstance(operator, CallSubquery):
-        return operator.query.writes or operator.batching is not None
-    if isinstance(operator, bound_tree.CallProcedure):
-        return operator.procedure.writes
-    return not isinstance(operator, (*_READING, bound_tree.LoadCsv))
+    match operator:
+        case Match() | Projection() | Filter() | Unwind() | Deduplicate() | LoadCsv():
+            return False
+        case Create() | Merge() | Update() | Delete() | Foreach():
+            return True
+        case CallSubquery(query, _, batching):
+            return query.writes or batching is not None
+        case CallProcedure(procedure):
+            return procedure.writes
+        case _:
+            assert_never(operator)
 
 
 def _is_relational(operator: Operator) -> bool:
@@ -215,10 +250,17 @@ def _is_relational(operator: Operator) -> bool:
 
 def gives_order(operator: Operator) -> bool:
     """Return True if an operator puts its rows in an order that the client may rely on."""
-    if isinstance(operator, Projection):
-        return bool(operator.order or operator.ties)
-    is_sequence = isinstance(operator, Unwind | bound_tree.LoadCsv | bound_tree.CallProcedure)
-    return is_sequence or any(map(gives_order, _children(operator)))
+    match operator:
+        case Projection():
+            return bool(operator.order or operator.ties)
+        case Unwind() | LoadCsv() | CallProcedure():
+            return True
+        case CallSubquery() | Foreach():
+            return any(map(gives_order, children(operator)))
+        case Match() | Filter() | Deduplicate() | Create() | Merge() | Update() | Delete():
+            return False
+        case _:
+            assert_never(operator)
 
 
 def is_volatile(expression: Expression) -> bool:
@@ -232,7 +274,7 @@ def is_pure(operator: Operator) -> bool:
     return (
         _is_relational(operator)
         and not any(map(is_volatile, expressions_of(operator)))
-        and all(map(is_pure, _children(operator)))
+        and all(map(is_pure, children(operator)))
     )
 
 
@@ -258,5 +300,5 @@ def is_barrier(operator: Operator) -> bool:
     return (
         any(isinstance(ALL_AGGREGATES.get(call.name), ProceduralAggregate) for _, call in calls)
         or any(is_random(expression) or has_guard(expression) for expression in expressions)
-        or any(map(is_barrier, (*_children(operator), *inner)))
+        or any(map(is_barrier, (*children(operator), *inner)))
     )

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias, assert_never
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Independence, Nested, NewNode
@@ -324,9 +324,17 @@ class Dependencies:
             case bound_tree.CallProcedure(procedure) if not procedure.writes:
                 reads = set() if procedure.reads_files else set(_EVERYTHING)
                 return Footprint(reads, sought={frozenset()} if reads else set(), is_serial=True)
-        return self._of_write(clause)
+            case (
+                bound_tree.Create()
+                | bound_tree.Merge()
+                | bound_tree.Delete()
+                | bound_tree.CallProcedure()
+            ):
+                return self._of_write(clause)
+            case _:
+                assert_never(clause)
 
-    def _of_write(self, clause: Clause) -> Footprint:
+    def _of_write(self, clause: bound_tree.Write | bound_tree.CallProcedure) -> Footprint:
         match clause:
             case bound_tree.Create(elements):
                 found = self._of_values(it.properties for it in elements)
@@ -344,7 +352,10 @@ class Dependencies:
                 return self._of_write(create).add(*actions, self._of_graph(graph))
             case bound_tree.Delete(targets) if all(isinstance(it, Slot) for it in targets):
                 return Footprint(writes=set(_EVERYTHING))
-        return Footprint(set(_EVERYTHING), set(_EVERYTHING), is_serial=True)
+            case bound_tree.Delete() | bound_tree.CallProcedure():
+                return Footprint(set(_EVERYTHING), set(_EVERYTHING), is_serial=True)
+            case _:
+                assert_never(clause)
 
     def _of_graph(self, graph: bound_tree.Graph) -> Footprint:
         found = self._of_values(graph.conditions + graph.link_conditions)

@@ -25,6 +25,7 @@ from typing import TypeAlias
 from cluster_core.cypher.binder.bound_tree import (
     CallSubquery,
     Clause,
+    Deduplicate,
     Filter,
     Match,
     Projection,
@@ -54,10 +55,3 @@ class Prefilter(Expression):
 
     PARTS = ("condition",)
     condition: Expression
-
-
-@dataclass(slots=True)
-class Deduplicate(Clause):
-    """May drop a row that has the same ``slots`` as an earlier one."""
-
-    slots: list[int]

@@ -22,10 +22,30 @@ rewrite, except in its subqueries.
 
 from __future__ import annotations
 
-from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.bound_tree import Clause, Filter, Graph, Match, Projection, Query
+from typing import assert_never
+
+from cluster_core.cypher.binder.bound_tree import (
+    CallProcedure,
+    CallSubquery,
+    Clause,
+    Create,
+    Deduplicate,
+    Delete,
+    Filter,
+    Foreach,
+    Graph,
+    Link,
+    LoadCsv,
+    Match,
+    Merge,
+    Projection,
+    Query,
+    Unwind,
+    Update,
+)
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.values import Kind
 
 __all__ = ["is_one_element", "stabilize_pages"]
@@ -52,7 +72,7 @@ def is_one_element(graph: Graph) -> bool:
     return len(graph.nodes) == 1 and not graph.links
 
 
-def _is_scannable(link: bound_tree.Link) -> bool:
+def _is_scannable(link: Link) -> bool:
     return link.length is None and not link.shortest and len(link.types or ()) < 2
 
 
@@ -60,17 +80,10 @@ def _end_of_paging(clauses: list[Clause]) -> int:
     """Return the number of clauses up to the last ``SKIP`` that precedes all writes."""
     end = 0
     for index, clause in enumerate(clauses):
-        match clause:
-            case Projection():
-                end = end if clause.skip is None else index + 1
-            case Match() | Filter() | bound_tree.Unwind() | bound_tree.LoadCsv():
-                pass
-            case bound_tree.CallSubquery(query, batching=None) if not query.writes:
-                pass
-            case bound_tree.CallProcedure(procedure) if not procedure.writes:
-                pass
-            case _:
-                break
+        if writes(clause):
+            break
+        if isinstance(clause, Projection) and clause.skip is not None:
+            end = index + 1
     return end
 
 
@@ -130,16 +143,23 @@ class _Rewriter:
 
     def rewritten(self, clauses: list[Clause]) -> list[Clause]:
         """Return clauses that yield the same rows in a stable order."""
-        unwinds = [at for at, it in enumerate(clauses) if isinstance(it, bound_tree.Unwind)]
+        unwinds = [at for at, it in enumerate(clauses) if isinstance(it, Unwind)]
         for index, clause in enumerate(clauses):
-            if isinstance(clause, Match):
-                self._match(clause)
-            elif isinstance(clause, Projection):
-                self._projection(clause, is_unwound=bool(unwinds) and index < unwinds[-1])
-            elif not isinstance(clause, Filter):
-                if isinstance(clause, bound_tree.CallSubquery) and not self._is_first_page:
-                    self._subquery(clause.query)
-                self._is_sequence = self._has_order = True
+            match clause:
+                case Match():
+                    self._match(clause)
+                case Projection():
+                    self._projection(clause, is_unwound=bool(unwinds) and index < unwinds[-1])
+                case Unwind() | LoadCsv() | CallProcedure() | CallSubquery():
+                    if isinstance(clause, CallSubquery) and not self._is_first_page:
+                        self._subquery(clause.query)
+                    self._is_sequence = self._has_order = True
+                case Filter() | Deduplicate():
+                    pass
+                case Create() | Merge() | Update() | Delete() | Foreach():
+                    pass  # paging ends before the first write
+                case _:
+                    assert_never(clause)
             self._clauses.append(clause)
         self._insert_sort(Projection())
         return self._clauses

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import takewhile
 
-from cluster_core.cypher.binder.bound_tree import Foreach
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import (
+    children,
     expressions_of,
     gives_order,
     is_barrier,
@@ -81,8 +81,8 @@ def _subqueries(operator: Operator) -> Iterator[tuple[Query, Demand]]:
             yield query, Demand()  # its rows go on even if it has no columns
         case CallSubquery(query):
             yield query, demand_at_end(query)
-        case Foreach():
-            for clause in operator.clauses:
+        case _:
+            for clause in children(operator):
                 yield from _subqueries(clause)
 
 

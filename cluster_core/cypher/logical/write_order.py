@@ -19,14 +19,23 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import compress, pairwise
+from typing import assert_never
 
 from cluster_core.cypher.binder.bound_tree import (
+    CallProcedure,
     CallSubquery,
     Clause,
+    Create,
+    Deduplicate,
+    Delete,
+    Filter,
+    Foreach,
     LoadCsv,
     Match,
+    Merge,
     Projection,
     Unwind,
+    Update,
 )
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
@@ -79,9 +88,17 @@ def _conflict(one: Footprint, other: Footprint) -> bool:
 
 
 def _is_eager(clause: Clause) -> bool:
-    if isinstance(clause, Projection):
-        return clause.is_grouping or bool(clause.order)
-    return isinstance(clause, CallSubquery) and clause.batching is not None
+    match clause:
+        case Projection():
+            return clause.is_grouping or bool(clause.order)
+        case CallSubquery():
+            return clause.batching is not None
+        case Match() | Filter() | Unwind() | Deduplicate() | LoadCsv() | CallProcedure():
+            return False
+        case Create() | Merge() | Update() | Delete() | Foreach():
+            return False
+        case _:
+            assert_never(clause)
 
 
 def _overwriting(footprints: list[Footprint]) -> Iterator[bool]:

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
@@ -218,29 +218,27 @@ def _in_turn(
 ) -> Supply:
     supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
-        supplied, supply = supply, Supply()
         group = clause.group
         builder.row_order = group and RowOrder(group.key, group.position.index, group.is_first)
-        if isinstance(clause, bound_tree.Projection):
-            plan_projection(clause, builder, supplied)
-        elif isinstance(clause, bound_tree.CallSubquery):
-            _subquery(clause, builder, demand.of_set())
-        elif not isinstance(clause, bound_tree.Match):
-            _clause(clause, builder)
-        elif clause.optional:
-            plan_graph(clause.graph, inner := builder.branch(), demand.of_set())
-            _apply("Optional", inner, builder, clause)
-        elif isinstance(following, bound_tree.Projection):
-            supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph, demand))
-        else:
-            supply = plan_graph(clause.graph, builder, demand)
+        supply = _clause(clause, following, demand, supply, builder)
         builder.rows = min(builder.rows, ROWS_MAX)
     return supply
 
 
-def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
-    formatter = builder.statement.formatter
+def _clause(
+    clause: bound_tree.Clause,
+    following: bound_tree.Clause | None,
+    demand: Demand,
+    supplied: Supply,
+    builder: PlanBuilder,
+) -> Supply:
     match clause:
+        case bound_tree.Match():
+            return _match(clause, following, demand, builder)
+        case bound_tree.Projection():
+            plan_projection(clause, builder, supplied)
+        case bound_tree.CallSubquery():
+            _subquery(clause, builder, demand.of_set())
         case bound_tree.Filter():
             plan_filter(clause.conditions, builder)
         case Deduplicate():
@@ -249,6 +247,35 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
             _unwind(clause.source, clause.slot, builder)
         case bound_tree.LoadCsv():
             _load_csv(clause, builder)
+        case bound_tree.CallProcedure():
+            _procedure(clause, builder)
+        case bound_tree.Foreach():
+            _foreach(clause, builder)
+        case bound_tree.Create() | bound_tree.Merge() | bound_tree.Update() | bound_tree.Delete():
+            _write(clause, builder)
+        case _:
+            assert_never(clause)
+    return Supply()
+
+
+def _match(
+    match: bound_tree.Match,
+    following: bound_tree.Clause | None,
+    demand: Demand,
+    builder: PlanBuilder,
+) -> Supply:
+    if match.optional:
+        plan_graph(match.graph, inner := builder.branch(), demand.of_set())
+        _apply("Optional", inner, builder, match)
+        return Supply()
+    if isinstance(following, bound_tree.Projection):
+        demand = demand_of(following, match.graph, demand)
+    return plan_graph(match.graph, builder, demand)
+
+
+def _write(clause: bound_tree.Write, builder: PlanBuilder) -> None:
+    formatter = builder.statement.formatter
+    match clause:
         case bound_tree.Create():
             made = [element.slot for element in clause.elements]
             stage = partial(updates.Write, _creation(clause, builder, merging=False))
@@ -269,10 +296,8 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
             builder.add(name, details, partial(updates.Delete, targets, clause.detach))
         case bound_tree.Merge():
             _merge(clause, builder)
-        case bound_tree.Foreach():
-            _foreach(clause, builder)
-        case bound_tree.CallProcedure():
-            _procedure(clause, builder)
+        case _:
+            assert_never(clause)
 
 
 def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
