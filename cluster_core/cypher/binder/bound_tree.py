@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import (
+    Binary,
     Call,
     Direction,
     Expression,
@@ -176,9 +177,22 @@ class Nested(Expression):
 
 
 @dataclass(slots=True)
-class IdComparison(Expression):
-    """``id(subject) <operator> value``; with ``is_alias``, the subject is a variable that holds
-    the result of ``id()``."""
+class IdComparison(Binary):
+    """A comparison of ``id()`` with another value (``ids.py``).
+
+    Where ids are integers, it also accepts the CID. Where they are CIDs, a number is an error.
+    A rule keeps this meaning by copying the comparison with ``replace`` or ``rebuilt``.
+    """
+
+    id_side: Literal["left", "right"]
+    is_alias: bool
+    """The statement has a variable in place of the call, so the CID is not accepted."""
+
+
+@dataclass(slots=True)
+class IdTest(Expression):
+    """The executable form of an :class:`IdComparison`: ``id(subject) <operator> value``. With
+    ``is_alias``, the subject is the id itself."""
 
     PARTS = ("subject", "value")
     operator: str

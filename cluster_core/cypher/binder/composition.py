@@ -51,6 +51,8 @@ def united(
     for name in names:
         kinds = {info.kinds[own[name]] for _, own in branches}
         columns[name] = info.slot(kinds.pop() if len(kinds) == 1 else Kind.ANY, name)
+        if all(own[name] in info.id_aliases for _, own in branches):
+            info.id_aliases.add(columns[name])
     for bound, own in branches:
         bound.append(Projection([(slot, Slot(own[name])) for name, slot in columns.items()]))
     union = bound_tree.Query([bound for bound, _ in branches], query.distinct, columns, writes)

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.binder.ids import bind_case_test, bind_comparison, is_id
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
 from cluster_core.cypher.errors import argument_error, syntax_error
@@ -82,6 +83,11 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
             raise syntax_error("UnexpectedSyntax", message, expression.start)
     bound = expression.rebuilt(lambda part: bind(part, scope, lift))
     check_operands(bound, scope.info)
+    match bound:
+        case expressions.Binary():
+            bound = bind_comparison(bound, scope.info.id_aliases)
+        case expressions.Case(subject) if subject and is_id(subject, scope.info.id_aliases):
+            bound.conditions = list(map(bind_case_test, bound.conditions))
     return bound
 
 

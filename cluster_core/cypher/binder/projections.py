@@ -12,6 +12,7 @@ from cluster_core.cypher.binder.expressions import (
     is_aggregate,
     slots_of,
 )
+from cluster_core.cypher.binder.ids import is_id
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.binder.type_inference import kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
@@ -138,7 +139,10 @@ class _ProjectionBinder:
     def _slot_for(self, value: Expression, name: str) -> int:
         if isinstance(value, Slot):
             return value.index
-        return self.info.slot(kind(value, self.info), name)
+        slot = self.info.slot(kind(value, self.info), name)
+        if is_id(value):
+            self.info.id_aliases.add(slot)
+        return slot
 
     def _lift(self, call: Call) -> Expression:
         if (text := repr(call)) not in self.computed:

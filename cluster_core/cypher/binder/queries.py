@@ -23,6 +23,7 @@ from cluster_core.cypher.binder.expressions import (
     slots_of,
 )
 from cluster_core.cypher.binder.hints import bind_hints
+from cluster_core.cypher.binder.ids import is_id
 from cluster_core.cypher.binder.labels import bind_label_values
 from cluster_core.cypher.binder.mistakes import shadowed_variables
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
@@ -161,11 +162,8 @@ class _Branch:
     def _clause(self, clause: tree.Clause) -> bound_tree.Clause:
         scope = self.scope
         match clause:
-            case tree.Let(values):
-                bound = [(variable, bind(value, scope)) for variable, value in values]
-                return bound_tree.Projection(
-                    [(scope.declare(name, kind(value, self.info)), value) for name, value in bound]
-                )
+            case tree.Let():
+                return _let(clause, scope)
             case tree.Filter(condition):
                 return bound_tree.Filter(conjuncts(bind_condition(condition, scope)))
             case tree.Match():
@@ -341,6 +339,13 @@ class _LaterClauses:
                 if call.name == "count" and not call.distinct:  # it only tests for null
                     uses.subtract(it.index for it in call.arguments if isinstance(it, Slot))
         self._batching.later_slots = sorted(+uses)
+
+
+def _let(clause: tree.Let, scope: Scope) -> bound_tree.Projection:
+    info, bound = scope.info, [(variable, bind(value, scope)) for variable, value in clause.values]
+    values = [(scope.declare(variable, kind(value, info)), value) for variable, value in bound]
+    info.id_aliases |= {slot for slot, value in values if is_id(value, info.id_aliases)}
+    return bound_tree.Projection(values)
 
 
 def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:

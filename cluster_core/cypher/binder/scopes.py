@@ -64,6 +64,8 @@ class StatementInfo:
     """For the leader of each page (``logical/paging.py``), the slot that numbers its segments."""
     trail_slots: set[int] = field(default_factory=set)
     """The paths and lists that the patterns before a page bind."""
+    id_aliases: set[int] = field(default_factory=set)
+    """The slots that hold a result of ``id()``."""
     unwound_variables: int = 0
     """The variables that the branches of unions after ``NEXT`` declare again."""
     mistakes: list[Mistake] = field(default_factory=list)

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, Literal, NamedTuple, TypeAlias, cast
 
+from cluster_core.cypher.binder.bound_tree import IdComparison
 from cluster_core.cypher.binder.expressions import substituted
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.parser import expressions as tree
@@ -120,7 +121,7 @@ def _is_foldable(part: Expression) -> bool:
                 or function.is_guard
             )
         case tree.Binary(operator):
-            return operator != "=~"
+            return operator != "=~" and not isinstance(part, IdComparison)
         case tree.Case(subject):
             return subject is None
     return isinstance(part, _FOLDED)

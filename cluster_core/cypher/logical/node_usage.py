@@ -36,7 +36,7 @@ _STRUCTURAL_FUNCTIONS: Final = frozenset(
 _OPAQUE: Final = (
     *(tree.Constant, tree.Parameter, tree.Slot, tree.ListOf, tree.MapOf, tree.Slice, tree.Unary),
     *(tree.Binary, tree.Connective, tree.Case, tree.CaseSubject, tree.Comprehension, tree.Reduce),
-    *(tree.Quantifier, tree.IsTyped, tree.IsNormalized, bound_tree.Nested, bound_tree.IdComparison),
+    *(tree.Quantifier, tree.IsTyped, tree.IsNormalized, bound_tree.Nested),
 )
 """The expressions that pass nodes on without looking into them."""
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link
+from cluster_core.cypher.binder.bound_tree import Graph, Link
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.parser.expressions import Binary, Expression, HasLabels
 
@@ -48,4 +48,4 @@ def _specificity(graph: Graph, node: int) -> tuple[bool, bool, bool]:
 
 
 def _is_lookup(test: Expression) -> bool:
-    return isinstance(test, Binary | IdComparison) and test.operator in ("=", "IN")
+    return isinstance(test, Binary) and test.operator in ("=", "IN")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, Final, Literal, NamedTuple, TypeVar
+from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
 
 from cluster_core.cypher.type_specs import TypeSpec
 from cluster_core.cypher.values import Kind
@@ -17,8 +17,6 @@ Direction = Literal["out", "in", "both"]
 PathMode = Literal["trail", "walk", "acyclic"]
 """A trail repeats no relationship, and an acyclic path no node. A walk may repeat both."""
 E = TypeVar("E", bound="Expression")
-REWRITTEN: Final = -1
-"""The ``end`` of an expression that stands for a written one, and differs from its text."""
 
 
 @dataclass(slots=True)

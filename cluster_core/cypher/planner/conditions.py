@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
-from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link, Nested
+from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, IdTest, Link, Nested
 from cluster_core.cypher.binder.expressions import conjuncts, has_guard, is_random, slots_of
+from cluster_core.cypher.binder.ids import id_test, is_id
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
-from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.point_ranges import regions_in
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.plan import Operator
@@ -194,8 +194,8 @@ class Pattern:
                     self._learn_alternatives(tests, condition)
             case expressions.Unary("IS NOT NULL", Property(Slot(slot), key)):
                 self.facts[slot].compared.append(Compared(key, "exists", None, set(), condition))
-            case expressions.Binary() as comparison if of_id := id_comparison(comparison):
-                self._learn_id_comparison(of_id, condition)
+            case IdComparison() as comparison if _accepts_cid(comparison):
+                self._learn_id_comparison(id_test(comparison), condition)
             case expressions.Binary() as comparison:
                 for operator, subject, value in _readings(comparison):
                     self._learn_comparison(operator, subject, value, condition)
@@ -242,7 +242,7 @@ class Pattern:
     def _has_guard(self) -> bool:
         return any(map(has_guard, self.graph.conditions))
 
-    def _learn_id_comparison(self, comparison: IdComparison, condition: Condition) -> None:
+    def _learn_id_comparison(self, comparison: IdTest, condition: Condition) -> None:
         subject, value, several = comparison.subject, comparison.value, comparison.operator == "IN"
         if not several and comparison.operator != "=":
             return
@@ -323,6 +323,10 @@ class Pattern:
         return next(links, None), isinstance(source, Call) and source.name == "nodes"
 
 
+def _accepts_cid(comparison: expressions.Binary) -> bool:
+    return isinstance(comparison, IdComparison) and not id_test(comparison).is_alias
+
+
 def _readings(comparison: expressions.Binary) -> Iterator[tuple[str, Expression, Expression]]:
     yield comparison.operator, comparison.left, comparison.right
     if comparison.operator in _MIRRORED:
@@ -352,7 +356,7 @@ def _alternatives(expression: Expression) -> Iterator[Expression]:
 
 def _equalities(expression: Expression) -> Iterator[tuple[str, Property, Expression]]:
     """Yield the readings of ``expression`` as a property that equals, or is in, a value."""
-    if isinstance(expression, expressions.Binary) and id_comparison(expression) is None:
+    if isinstance(expression, expressions.Binary) and not _accepts_cid(expression):
         for operator, subject, value in _readings(expression):
             if operator in ("=", "IN") and isinstance(subject, Property):
                 yield operator, subject, value

@@ -7,14 +7,14 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
-from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.binder.bound_tree import IdComparison, Nested
+from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
-from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.expressions import evaluators, kernels, loops, vectorized
 from cluster_core.cypher.runtime.expressions.closures import (
@@ -58,8 +58,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return _case_of(subject, expression, builder)
         case expressions.Call() if (slot := measured_slot(expression)) in builder.statement.lengths:
             return evaluator_of(builder.statement.lengths[slot], builder)
-        case expressions.Binary():
-            expression = id_comparison(expression, builder.statement.id_aliases) or expression
+        case IdComparison():
+            expression = id_test(expression)
     if len(set(map(id, operands := list(expression.parts())))) < len(operands):
         expression = expression.rebuilt(copy)  # operands are told apart by identity
     parts = {id(part): evaluator_of(part, builder) for part in expression.parts()}
@@ -130,8 +130,6 @@ def _terms(labels: expressions.Labels | str) -> int:
 def _case_of(subject: Expression, case: expressions.Case, builder: PlanBuilder) -> Evaluator:
     slot = Slot(builder.statement.slot())
     conditions = [case.condition_for(test, slot) for test in case.conditions]
-    if is_id(subject, builder.statement.id_aliases):
-        builder.statement.id_aliases.add(slot.index)
     rest = evaluator_of(replace(case, subject=None, conditions=conditions), builder)
     return evaluators.Prepared([(slot.index, evaluator_of(subject, builder))], rest)
 

@@ -12,8 +12,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.binder.bound_tree import Graph, Match
+from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Match
 from cluster_core.cypher.binder.expressions import conjuncts, slots_of
+from cluster_core.cypher.binder.ids import bind_comparison
 from cluster_core.cypher.logical.analysis import is_barrier, nested_in
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser.expressions import (
@@ -88,7 +89,9 @@ def _alternatives(condition: Expression) -> list[Expression]:
         case Connective("OR" | "XOR", operands):
             return [alternative for operand in operands for alternative in _alternatives(operand)]
         case Binary("IN", item, ListOf(items) as listed) if slots_of(listed) - slots_of(item):
-            return [Binary("=", candidate, item) for candidate in items]
+            tests = [Binary("=", candidate, item) for candidate in items]
+            accepts_cid = isinstance(condition, IdComparison) and not condition.is_alias
+            return [bind_comparison(test) if accepts_cid else test for test in tests]
     return [condition]
 
 

@@ -53,8 +53,6 @@ class Statement:
     """Calls such as ``apoc.util.validate`` must see every row that their clause gets."""
     has_written: bool = False
     """An operator planned so far writes."""
-    id_aliases: set[int] = field(default_factory=set)
-    """The slots that hold a result of ``id()``."""
     lengths: dict[int, Expression] = field(default_factory=dict)
     """The length of each path or list that is only measured, and so is never built."""
     properties: dict[str, None] = field(default_factory=dict)

@@ -16,7 +16,6 @@ from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of
-from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
@@ -90,10 +89,6 @@ def _guess(amount: Expression) -> int:
 
 def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply) -> None:
     formatter = builder.statement.formatter
-    aliases = builder.statement.id_aliases
-    for slot, value in (*projection.values, *projection.results):
-        if is_id(value, aliases):
-            aliases.add(slot)
     if projection.aggregates:
         _group(projection, builder, supply)
         _project(projection.results, builder)

@@ -102,6 +102,8 @@ async def test_every_element_is_found_by_its_id_or_its_cid(cluster, pattern):
     [
         ("NOT id(a) <> $id", True),
         ("id(startNode(r)) = $id", True),
+        ("NOT $id <> id(startNode(r))", True),
+        ("CASE $id WHEN id(a) THEN true ELSE false END", True),
         ("any(x IN [a, b] WHERE id(x) = $id)", True),
         ("any(x IN [id(a), id(b)] WHERE x = $id)", False),
         ("CASE WHEN $id IS NOT NULL THEN id(a) END = $id", False),
@@ -139,6 +141,15 @@ async def test_a_property_may_hold_either_form(cluster):
         assert await rows(cluster, f"{match} WHERE r.to = id(a) RETURN a.i") == [[1], [1]]
 
 
+@pytest.mark.parametrize("function", ["id", "elementId"])
+async def test_a_list_of_variables_may_hold_either_form(cluster, function):
+    statement = f"""MATCH (a:A {{i: 1}}), (b:A {{i: 2}})
+        WITH {function}(a) AS first, {function}(b) AS second LIMIT 1
+        MATCH (x:A)-[:T]->(y) WHERE id(x) IN [first, second] OR elementId(y) = 'absent'
+        RETURN x.i ORDER BY x.i"""
+    assert await rows(cluster, statement) == [[1], [2]]
+
+
 @pytest.mark.parametrize(
     "statement",
     [
@@ -149,6 +160,10 @@ async def test_a_property_may_hold_either_form(cluster):
         "MATCH ()-[r]->() RETURN NOT id(r) IN [1]",
         "MATCH (n) WITH id(n) AS a WITH a AS b WHERE b <> 0 RETURN b",
         "MATCH (n) RETURN CASE id(n) WHEN 1 THEN 1 END",
+        "MATCH (n) RETURN CASE id(n) WHEN 'a', > 1 THEN 1 END",
+        "MATCH (n) LET a = id(n) LET b = a RETURN 0 < b",
+        "MATCH (n) WITH DISTINCT id(n) AS a WHERE id(n) = 1 RETURN a",
+        "CALL () { MATCH (n) RETURN id(n) AS a UNION MATCH (n) RETURN id(n) AS a } RETURN a = 1",
     ],
 )
 async def test_comparing_the_cid_with_a_number_is_an_error(cluster, statement):

@@ -23,7 +23,6 @@ from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import COMPARISONS, can_raise
 from cluster_core.cypher.logical.operators import Filter, Match, Operator, Prefilter, Projection
 from cluster_core.cypher.parser.expressions import (
-    REWRITTEN,
     Binary,
     Call,
     Case,
@@ -124,7 +123,7 @@ class _Simplifier:
             case _ if truth:
                 return condition
             case Binary(operator) | Unary(operator) if operator in _OPPOSITES:
-                return replace(condition, operator=_OPPOSITES[operator], end=_end(condition))
+                return replace(condition, operator=_OPPOSITES[operator], end=0)
         return Unary("NOT", condition, start=condition.start)
 
     def _decomposed(self, condition: Expression, truth: bool) -> Expression | None:
@@ -227,7 +226,7 @@ class _Simplifier:
         simpler = {id(part): self._value(part) for part in value.parts()}
         if all(simpler[id(part)] is part for part in value.parts()):
             return value
-        return replace(value.rebuilt(lambda part: simpler[id(part)]), end=_end(value))
+        return replace(value.rebuilt(lambda part: simpler[id(part)]), end=0)
 
 
 def _joined(parts: list[Expression], *, needs_all: bool) -> Expression:
@@ -243,15 +242,7 @@ def _unquoted(expression: Expression) -> Expression:
     """Return a copy that ``EXPLAIN`` does not take from the text, for a substitution."""
     if not expression.PARTS:
         return expression
-    return replace(expression.rebuilt(_unquoted), end=_end(expression))
-
-
-def _end(original: Expression) -> int:
-    """Return the ``end`` of a rewritten copy. Only a written comparison with ``id()`` also takes a
-    CID (``planner/ids.py``), so the copy must be one exactly if the original is."""
-    is_written = isinstance(original, Binary) and original.end
-    has_id = any(isinstance(part, Call) and part.name == "id" for part in original.parts())
-    return REWRITTEN if is_written and has_id else 0
+    return replace(expression.rebuilt(_unquoted), end=0)
 
 
 def _uses(expression: Expression) -> int:

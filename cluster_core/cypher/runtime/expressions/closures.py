@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher import comparison, normal_forms, operators
-from cluster_core.cypher.binder.bound_tree import IdComparison
+from cluster_core.cypher.binder.bound_tree import IdTest
 from cluster_core.cypher.dynamic_labels import label_names
 from cluster_core.cypher.errors import CypherError, ValidationFailed, type_error
 from cluster_core.cypher.functions import FUNCTIONS
@@ -191,7 +191,7 @@ def _binary(expression: expressions.Binary, part: Parts) -> Closure:
     return operated
 
 
-def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
+def _id_test(expression: IdTest, part: Parts) -> Closure:
     """Where ``id()`` is an integer, a string is compared with the CID, so stored CIDs still match.
     Where it is the CID, a number is an error."""
     subject, other, start = part(expression.subject), part(expression.value), expression.start
@@ -470,7 +470,7 @@ _COMPILERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
     expressions.IsTyped: _is_typed,
     expressions.IsNormalized: _is_normalized,
     expressions.Binary: _binary,
-    IdComparison: _id_comparison,
+    IdTest: _id_test,
     expressions.Connective: _connective,
     expressions.Call: _call,
     expressions.Case: _case,
