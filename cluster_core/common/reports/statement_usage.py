@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import types
 from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeVar
+
+from cluster_core.common.cypher_names import backticked_if_needed
 
 __all__ = ["IndexCandidate", "ScanTally", "Usage"]
 
@@ -14,8 +15,6 @@ T = TypeVar("T")
 
 CANDIDATES_MAX: Final = 8
 """The index candidates of one statement. Dynamic labels can make any number."""
-
-_PLAIN_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class IndexCandidate(NamedTuple):
@@ -38,14 +37,12 @@ class IndexCandidate(NamedTuple):
 
     @property
     def command(self) -> str:
-        variable, label = "r" if self.for_relationships else "n", _quoted(self.label)
+        variable, label = "r" if self.for_relationships else "n", backticked_if_needed(self.label)
         pattern = f"()-[r:{label}]-()" if self.for_relationships else f"(n:{label})"
-        properties = ", ".join(f"{variable}.{_quoted(name)}" for name in self.properties)
+        properties = ", ".join(
+            f"{variable}.{backticked_if_needed(name)}" for name in self.properties
+        )
         return f"CREATE INDEX IF NOT EXISTS FOR {pattern} ON ({properties})"
-
-
-def _quoted(name: str) -> str:
-    return name if _PLAIN_NAME.fullmatch(name) else f"`{name.replace('`', '``')}`"
 
 
 @dataclass(slots=True)

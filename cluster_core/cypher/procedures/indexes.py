@@ -9,6 +9,7 @@ from json import dumps
 from operator import attrgetter
 from typing import Final
 
+from cluster_core.common.cypher_names import backticked
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records
 from cluster_core.cypher.store import Index, Schema
@@ -16,7 +17,13 @@ from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.temporal.types import DAY_NS, DateTime
 
-__all__ = ["SHOWN", "TABLE", "constraint_type", "create_statement", "name_of", "quoted"]
+__all__ = [
+    "SHOWN",
+    "TABLE",
+    "constraint_type",
+    "create_statement",
+    "name_of",
+]
 
 _AWAIT_POLL_S: Final = 0.05
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
@@ -58,10 +65,6 @@ def _failure(index: Index) -> str:
     return f"{_entity(index).lower()}s have duplicate values" if is_conflicted else index.failure
 
 
-def quoted(name: str) -> str:
-    return f"`{name.replace('`', '``')}`"
-
-
 def _literal(setting: object) -> str:
     """Format a normalized setting. Its strings are known names, which need no escapes."""
     return f"'{setting}'" if isinstance(setting, str) else dumps(setting)
@@ -71,10 +74,10 @@ def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
     """Return the command that declares an index or constraint."""
     kind = kind_named(index.kind)
     variable = "r" if index.for_relationships else "n"
-    element = f"{variable}:{'|'.join(map(quoted, index.labels))}" if index.labels else variable
+    element = f"{variable}:{'|'.join(map(backticked, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
-    head = f"{quoted(index.name)}{' IF NOT EXISTS' * if_not_exists} FOR {pattern}"
-    names = [f"{variable}.{quoted(it)}" for it in index.properties]
+    head = f"{backticked(index.name)}{' IF NOT EXISTS' * if_not_exists} FOR {pattern}"
+    names = [f"{variable}.{backticked(it)}" for it in index.properties]
     properties = f"({', '.join(names)})"
     if index.kind == "lookup":
         properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
@@ -83,7 +86,7 @@ def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
     if kind.has_filters and names[1:]:
         properties = f"({names[0]}) WITH [{', '.join(names[1:])}]"
     if (search := index.search) is not None:
-        config = ",".join(f"{quoted(name)}: {_literal(value)}" for name, value in search.config)
+        config = ",".join(f"{backticked(name)}: {_literal(value)}" for name, value in search.config)
         is_default = search.provider == kind.providers[0]
         provider = "" if is_default else f", indexProvider: '{search.provider}'"
         properties += f" OPTIONS {{indexConfig: {{{config}}}{provider}}}"

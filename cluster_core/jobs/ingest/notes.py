@@ -19,6 +19,7 @@ from cluster_core.catalog.credentials import (
     Grant,
     User,
 )
+from cluster_core.common.cypher_names import backticked
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.security.principals import ALL_DATABASES
@@ -99,7 +100,7 @@ def of_revocations(revoked: Revoked, newest: Credentials) -> Iterator[RestoreNot
     for user in revoked.suspended:
         what = "replaced or suspended" if user.name in names else "dropped"
         message = f"the user {user.name} was {what} later, and is suspended"
-        yield RestoreNote(message, _cypher(f"ALTER USER {_name(user.name)} SET STATUS ACTIVE"))
+        yield RestoreNote(message, _cypher(f"ALTER USER {backticked(user.name)} SET STATUS ACTIVE"))
 
 
 def of_damage(readable: Span) -> RestoreNote:
@@ -153,12 +154,12 @@ def _during(span: Span) -> str:
 
 def _index_fact(database: str, definition: IndexDefinition) -> _Fact:
     """The query engine imports numpy, which a server does not need to start."""
-    from cluster_core.cypher.procedures.indexes import create_statement, quoted
+    from cluster_core.cypher.procedures.indexes import create_statement
     from cluster_core.cypher.store import Index
 
     index = Index.of(definition)
     kind = "constraint" if index.is_constraint else "index"
-    add, remove = create_statement(index), f"DROP {kind.upper()} {quoted(index.name)}"
+    add, remove = create_statement(index), f"DROP {kind.upper()} {backticked(index.name)}"
     subject = f"the {kind} {index.name} of the database {database}"
     return _Fact(subject, _cypher(add, database), _cypher(remove, database))
 
@@ -176,16 +177,16 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
         yield _key_fact(key, databases)
     for role in accounts.roles:
         if role.name not in BUILT_IN_ROLES:
-            name = _name(role.name)
+            name = backticked(role.name)
             yield _fact(f"the role {role.name}", f"CREATE ROLE {name}", f"DROP ROLE {name}")
     for user in accounts.users:
-        subject, name = f"the user {user.name}", f"USER {_name(user.name)}"
+        subject, name = f"the user {user.name}", f"USER {backticked(user.name)}"
         yield _fact(subject, f"CREATE {name} {_SET_PASSWORD}", f"DROP {name}")
         if user.is_suspended:
             status = f"ALTER {name} SET STATUS"
             yield _fact(f"the suspension of {subject}", f"{status} SUSPENDED", f"{status} ACTIVE")
         if user.home is not None:
-            add = f"ALTER {name} SET HOME DATABASE {_name(user.home)}"
+            add = f"ALTER {name} SET HOME DATABASE {backticked(user.home)}"
             yield _fact(f"the home of {subject}", add, f"ALTER {name} REMOVE HOME DATABASE")
     yield from _privileges(credentials, accounts.users)
 
@@ -197,7 +198,7 @@ def _privileges(credentials: Credentials, users: Iterable[User]) -> Iterator[_Fa
     for user in users:
         for name in user.roles:
             subject = f"the role {name} of the user {user.name}"
-            yield _granted(subject, f"ROLE {_name(name)}", user.name)
+            yield _granted(subject, f"ROLE {backticked(name)}", user.name)
 
 
 def _privilege(grant: Grant) -> str:
@@ -205,11 +206,11 @@ def _privilege(grant: Grant) -> str:
     if grant.database == HOME_DATABASE:
         return f"{action} ON HOME {scope}"
     is_all = grant.database == ALL_DATABASES
-    return f"{action} ON {scope} {grant.database if is_all else _name(grant.database)}"
+    return f"{action} ON {scope} {grant.database if is_all else backticked(grant.database)}"
 
 
 def _granted(subject: str, what: str, holder: str) -> _Fact:
-    name = _name(holder)
+    name = backticked(holder)
     return _fact(subject, f"GRANT {what} TO {name}", f"REVOKE {what} FROM {name}")
 
 
@@ -217,13 +218,8 @@ def _fact(subject: str, add: str, remove: str) -> _Fact:
     return _Fact(subject, _cypher(add), _cypher(remove))
 
 
-def _name(name: str) -> str:
-    """Quote the name of a user, role or database."""
-    return f"`{name.replace('`', '``')}`"
-
-
 def _set_password(user: str) -> str:
-    return _cypher(f"ALTER USER {_name(user)} {_SET_PASSWORD}")
+    return _cypher(f"ALTER USER {backticked(user)} {_SET_PASSWORD}")
 
 
 def _cypher(statement: str, database: str = "") -> str:

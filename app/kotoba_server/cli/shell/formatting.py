@@ -11,6 +11,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
+from cluster_core.common.cypher_names import backticked
 from kotoba_server.cli.commands.tables import print_rows
 from kotoba_server.cli.commands.views import table
 
@@ -111,7 +112,7 @@ def literal(value: Any) -> str:
 
 
 def quoted_name(name: str) -> str:
-    return name if _PLAIN_NAME.fullmatch(name) else f"`{name.replace('`', '``')}`"
+    return name if _PLAIN_NAME.fullmatch(name) else backticked(name)
 
 
 def _map(entries: dict[str, Any]) -> str:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from neo4j.exceptions import DriverError, Neo4jError
 
+from cluster_core.common.cypher_names import backticked
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.kinds import normalized_config
 from kotoba_server.command_errors import CommandFailed
@@ -210,7 +211,7 @@ def _quoted(row: Mapping[str, Any], column: str) -> list[str]:
     names = row.get(column)
     if not names or not isinstance(names, list):
         raise _Unsupported(f"the source does not list its {column}")
-    return [f"`{str(name).replace('`', '``')}`" for name in names]
+    return [backticked(str(name)) for name in names]
 
 
 def _administration(connection: Connection) -> Iterator[str]:

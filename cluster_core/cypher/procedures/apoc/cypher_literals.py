@@ -11,6 +11,7 @@ from base64 import b64encode
 from functools import partial
 from typing import Final
 
+from cluster_core.common.cypher_names import backticked_if_needed
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
@@ -21,7 +22,6 @@ from cluster_core.graph.model.values import Link, value_from_json
 
 __all__ = ["FUNCTIONS", "literal", "quoted"]
 
-_PLAIN_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ESCAPED_BACKTICK: Final = re.compile(r"\\u+0060")
 """Neo4j decodes it even in a quoted name, where it would end the name."""
 
@@ -30,7 +30,7 @@ def quoted(name: str) -> str:
     """Format a label, type or key."""
     if _ESCAPED_BACKTICK.search(name):
         raise argument_error(f"the name {name!r:.256} cannot be written safely in Cypher")
-    return name if _PLAIN_NAME.fullmatch(name) else f"`{name.replace('`', '``')}`"
+    return backticked_if_needed(name)
 
 
 def literal(value: Datum) -> str:

@@ -12,6 +12,7 @@ from contextlib import aclosing, contextmanager, nullcontext
 from functools import partial
 from typing import Final
 
+from cluster_core.common.cypher_names import backticked
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.procedures.arguments import flag_option, present
@@ -54,7 +55,7 @@ _COMPOSED: Final = re.compile(r"(?is)(?>(?:\s+|//[^\n]*|/\*.*?\*/)*)(?:WHEN\b|\{
 
 def binding(source: str, columns: Iterable[str]) -> str:
     """Return a ``WITH`` that makes a variable of each parameter, or of each key of a map."""
-    names = [f"`{name.replace('`', '``')}`" for name in columns]
+    names = [backticked(name) for name in columns]
     return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
 
 
