@@ -51,4 +51,4 @@ def is_acyclic(path: Slot, pattern: PathPattern) -> Expression:
     """Return the condition that ``path`` has no node twice. A plan shows it as ``pattern``."""
     nodes = Call("size", [Call("apoc.coll.toset", [Call("nodes", [path])])])
     length = Binary("+", Call("length", [path]), Constant(1))
-    return Binary("=", nodes, length, start=pattern.start, end=pattern.end)
+    return Binary("=", nodes, length, start=pattern.start)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from cluster_core.cypher.binder.bound_tree import Assignment, CallProcedure, Graph, Nested
+from cluster_core.cypher.binder.bound_tree import Assignment, CallProcedure, Graph
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import expressions_of, nested_in
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
@@ -18,7 +18,7 @@ from cluster_core.cypher.logical.operators import (
     Query,
     Unwind,
 )
-from cluster_core.cypher.parser.expressions import Binary, Call, Connective, Expression, Slot, Unary
+from cluster_core.cypher.parser.expressions import Binary, Call, Connective, Expression, Slot
 
 __all__ = ["printed"]
 
@@ -30,22 +30,10 @@ def printed(query: Query, info: StatementInfo, text: str) -> str:
 class _Printer(ExplainFormatter):
     def of(self, expression: Expression) -> str:
         """Show the operands that a rule may have replaced, instead of the source text."""
-        match expression:
-            case Nested(kind):
-                return f"{kind} {{ … }}"
-            case Binary(operator, left, right):
-                return f"{self._operand(left)} {operator} {self._operand(right)}"
-            case Unary("NOT", operand) if nested_in([operand]):
-                return f"NOT {self._operand(operand)}"
-            case Connective(operator, operands):
-                return f"({self.all_of(operands, f' {operator} ')})"
-            case Call(name, arguments, distinct) if arguments or not expression.end:
-                name = expression.spelling or name
-                return f"{name}({'DISTINCT ' * distinct}{self.all_of(arguments)})"
-        return super().of(expression)
-
-    def _operand(self, operand: Expression) -> str:
-        return f"({self.of(operand)})" if isinstance(operand, Binary) else self.of(operand)
+        is_reconstructed = isinstance(expression, Binary | Call | Connective) or nested_in(
+            [expression]
+        )
+        return self._reconstructed(expression) if is_reconstructed else super().of(expression)
 
     def lines(self, query: Query, indent: str) -> Iterator[str]:
         for index, branch in enumerate(query.branches):

@@ -15,7 +15,7 @@ from cluster_core.cypher.parser.pattern_parser import PATH_OPENERS, SHORTEST, Pa
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.parser.types import type_spec
 
-__all__ = ["ExpressionParser"]
+__all__ = ["ExpressionParser", "precedence"]
 
 _OR, _XOR, _AND, _NOT, _COMPARISON, _PREDICATE, _SUM, _PRODUCT, _POWER, _SIGN = range(1, 11)
 _LEVELS: Final = {
@@ -48,6 +48,24 @@ _SPECIAL_FORMS: Final = frozenset(
 )
 _AFTER_CASE_SUBJECT: Final = frozenset(("WHEN", "THEN", "ELSE", "CASE", ",", ")", "]", "}", END))
 """The search for the ``WHEN`` of a ``CASE`` ends at these."""
+
+
+def precedence(expression: Expression) -> int:
+    """Return how tightly the outermost operator binds. Atoms and lookups have the highest level."""
+    match expression:
+        case expressions.Unary("NOT"):
+            return _NOT
+        case (
+            expressions.Unary("-" | "+") | expressions.HasLabels() | expressions.HasDynamicLabels()
+        ):
+            return _SIGN
+        case expressions.Constant(int() | float() as number) if number < 0:
+            return _SIGN
+        case expressions.Unary() | expressions.IsTyped() | expressions.IsNormalized():
+            return _PREDICATE
+        case expressions.Binary(operator) | expressions.Connective(operator):
+            return _LEVELS[operator.removesuffix(" WITH")]
+    return _SIGN + 1
 
 
 class ExpressionParser(PatternParser):
@@ -115,7 +133,8 @@ class ExpressionParser(PatternParser):
             test = expressions.label_predicate(operand, self.label_expression())
         else:
             raise self.unexpected("`NULL`, `::`, `TYPED`, `NORMALIZED` or `LABELED`")
-        return expressions.Unary("NOT", self.placed(test, operand.start)) if is_negated else test
+        test.start = operand.start  # without an end, since its text may include the NOT
+        return expressions.Unary("NOT", test) if is_negated else test
 
     def _accept_labeled(self) -> bool:
         """Consume ``LABELED``, unless it is itself the label."""
