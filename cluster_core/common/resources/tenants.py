@@ -55,6 +55,8 @@ class Owner(NamedTuple):
     tenant: Tenant = Tenant()
     preempt: Callable[[], bool] | None = None
     """Aborts the work with a transient error, or returns False if it is too late for that."""
+    holds_claims: Callable[[], bool] | None = None
+    """Returns True if other transactions may have to wait for the work."""
 
 
 OWNER: Final = ContextVar("owner", default=Owner())  # noqa: B039 (it is immutable)

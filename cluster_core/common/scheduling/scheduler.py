@@ -13,6 +13,9 @@ and snapshot rounds never give way, so they are never queued.
 
 Long work cannot starve. It earns *credit* by its own running time, and the time that short requests
 take spends that. Without credit there is no rest, and a debt lengthens the quantum.
+
+Readers that are woken together pass the scheduler's turnstile (``turnstile.py``). While they queue
+there, a rest goes on into debt. Otherwise each of their turns could include a quantum.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from cluster_core.common.resources.tenants import OWNER
+from cluster_core.common.scheduling.turnstile import Turnstile
 
 __all__ = [
     "LOCK_HOLDERS",
@@ -122,6 +126,7 @@ class Scheduler:
     def __init__(self) -> None:
         self.steady_s: Callable[[], float] = _loop_time
         """A server replaces this by its clock, since uvloop's advances only between turns."""
+        self.turnstile: Final = Turnstile()
         self.is_used_up = False
         """True once this turn has had ``TURN_WORK``."""
         self._turn_work = 0
@@ -260,6 +265,8 @@ class Scheduler:
             self._timer = loop.call_later(wait_s, self._rest, 0)
         elif turns and self._credit_s > 0:
             loop.call_soon(self._rest, turns - 1)
+        elif self.turnstile.has_waiters and self._short and self._credit_s > -DEBT_S_MAX:
+            loop.call_soon(self._rest, 0)
         else:
             self._wake()
 

@@ -36,7 +36,7 @@ from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.pacer import SHARE
-from cluster_core.common.scheduling.scheduler import Request, give_way, lose_priority
+from cluster_core.common.scheduling.scheduler import Request, give_way, lose_priority, scheduler
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition
@@ -296,20 +296,26 @@ class ColumnCache:
     ) -> Generation | None:
         loop = asyncio.get_running_loop()
         deadline, limit, has_built = loop.time() + patience_s, loop.time() + limit_s, False
+        has_waited = False
         while not self._is_closed:
             current = self._valid()
             if current is None:
                 if has_built or not await self._wait_for_build(point, deadline):
                     return None
-                has_built = True
+                has_built = has_waited = True
                 continue
             generation = current.generation
-            if point.timestamp <= generation.watermark:
-                return generation if self._has_history(generation, point) else None
-            if self._advancing is None and not current.cursor.stale(point):
+            is_behind = point.timestamp > generation.watermark
+            if is_behind and self._advancing is None and not current.cursor.stale(point):
                 generation.watermark, current.point = point.timestamp, point
                 self.backlog.cached = self.backlog.applied()
-                return generation
+            if point.timestamp <= generation.watermark:
+                if not has_waited:
+                    return generation if self._has_history(generation, point) else None
+                await scheduler().turnstile.enter()
+                has_waited = False
+                continue  # the generation may have been dropped meanwhile
+            has_waited = True
             advancing = self._advancing or self._start_advancing(current, point)
             deadline = await self._wait_for(advancing, point, deadline, patience_s, limit)
             if not advancing.done() or advancing.cancelled() or advancing.exception():

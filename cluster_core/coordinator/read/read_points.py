@@ -18,7 +18,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduling.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
-from cluster_core.common.scheduling.scheduler import lose_priority
+from cluster_core.common.scheduling.scheduler import lose_priority, scheduler
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     Digest,
@@ -170,14 +170,20 @@ class Reads:
                 await self._pause_after(error, deadline)
 
     async def snapshot(self, deadline: float) -> Snapshot:
-        """A strong snapshot of all partitions."""
-        return await self.rounds.now(deadline)
+        """A strong snapshot of all partitions. The readers that share it return a few at a time."""
+        snapshot = await self.rounds.now(deadline)
+        await scheduler().turnstile.enter()
+        return snapshot
 
     async def stands(self, snapshot: Snapshot, deadline: float) -> bool:
         """True if results read from ``snapshot`` may be returned; otherwise take a new one."""
         if snapshot.verified is None:
             return not snapshot.is_speculative
-        return await self._expiry.watch_shared(snapshot.verified, deadline)
+        if snapshot.verified.done():
+            return snapshot.verified.result()
+        if is_verified := await self._expiry.watch_shared(snapshot.verified, deadline):
+            await scheduler().turnstile.enter()
+        return is_verified
 
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
         """A read point for all partitions at ``timestamp``.

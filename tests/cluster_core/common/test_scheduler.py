@@ -12,6 +12,7 @@ from cluster_core.common.resources.tenants import Owner, Tenant, owned_by
 from cluster_core.common.scheduling import scheduler
 from cluster_core.common.scheduling.scheduler import Request, Scheduler, give_way, lose_priority
 from cluster_core.common.scheduling.time_slice import TimeSlice
+from cluster_core.common.scheduling.turnstile import Turnstile
 from tests.simulation.harness.loop import SimLoop
 
 SLICE_S = 0.002
@@ -43,6 +44,12 @@ class Load:
                 self.loop.work(0.0001)
                 await asyncio.sleep(trip_s * self.random.random() if turn % 7 == 3 else 0)
         return len(self.slices) - before
+
+    async def read_in_a_crowd(self):
+        with Request():
+            await scheduler.scheduler().turnstile.enter()
+            self.loop.work(0.001)
+        return len(self.slices)
 
     async def reads(self, trip_s):
         while True:
@@ -138,9 +145,31 @@ async def a_blocked_request_does_not_hold_up_its_blocker(load):
     assert len(load.slices) >= 9
 
 
+async def a_crowd_meets_at_most_two_slices(load):
+    load.start(load.long("a"))
+    for _ in range(10):
+        await asyncio.sleep(0.01)  # too short to earn the credit for a crowd
+        slices = await asyncio.gather(*(load.read_in_a_crowd() for _ in range(16)))
+        assert slices[-1] - slices[0] <= 2
+
+
+async def long_work_keeps_its_share_beside_an_endless_crowd(load):
+    async def reads():
+        while True:
+            await load.read_in_a_crowd()
+
+    load.start(load.long("a"))
+    for _ in range(32):
+        load.start(reads())
+    await asyncio.sleep(1)
+    assert 0.4 < len(load.slices) * SLICE_S < 0.7
+
+
 @pytest.mark.parametrize(
     "check",
     [
+        a_crowd_meets_at_most_two_slices,
+        long_work_keeps_its_share_beside_an_endless_crowd,
         short_reads_meet_at_most_two_slices,
         cancelled_waiters_hold_up_nobody,
         databases_share_equally_and_their_tasks_take_turns,
@@ -184,6 +213,7 @@ MUTANTS = {
         stops_at_a_cancelled_waiter,
         cancelled_waiters_hold_up_nobody,
     ),
+    "no rest for a crowd": (Turnstile, "has_waiters", False, a_crowd_meets_at_most_two_slices),
     "no budget for a turn": (scheduler, "TURN_WORK", 10**9, first_slices_do_not_add_up),
 }
 

@@ -75,7 +75,7 @@ class _Admitted:
 
     def __init__(self, slots: Slots, activity: Activity) -> None:
         self._slots = slots
-        self._owner = Owner(activity.tenant, activity.preempt)
+        self._owner = Owner(activity.tenant, activity.preempt, activity.holds_claims)
         self._request = Request() if activity.client.protocol == "embedded" else None
         """For any other client, the gateway has begun a request."""
 

@@ -192,7 +192,11 @@ class Activity:
         return self._outer or self
 
     def owner(self) -> Owner:
-        return Owner(self.tenant, self.preempt)
+        return Owner(self.tenant, self.preempt, self.holds_claims)
+
+    def holds_claims(self) -> bool:
+        """Return True if this transaction, or one of its running batches, has begun to claim."""
+        return bool(self._claimants())
 
     def track(self, attempt: Callable[[], tuple[int, int]], is_stalled: Callable[[], bool]) -> None:
         """Track a new attempt. ``attempt`` counts its scanned and its changed elements, and
