@@ -1,8 +1,11 @@
-"""Slow servers: simulated processes whose callbacks take time on cores that they share.
+"""Slow servers: simulated processes whose callbacks take time on a core.
 
-A process that has work waits in one run queue with the others and with *rivals*, which stand for
-busy loops. It then keeps a core until it is idle, or for one time slice. Work that a server adds
-therefore delays all of them, as on an overloaded machine.
+With :func:`shared_cores`, a process that has work waits in one run queue with the others and with
+*rivals*, which stand for busy loops. It then keeps a core until it is idle, or for one time slice.
+Work that a server adds therefore delays all of them, as on an overloaded machine.
+
+With :func:`dedicated_cores`, each process has a core to itself. That shows how long servers wait
+for each other, which no measure of CPU time does.
 """
 
 from __future__ import annotations
@@ -13,12 +16,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import Context
 from functools import partial
+from time import thread_time
 from typing import Final
 
-from tests.simulation.harness.loop import Process
+from tests.simulation.harness.loop import Process, SimLoop
 from tests.simulation.harness.world import World
 
-__all__ = ["shared_cores"]
+__all__ = ["DedicatedCore", "dedicated_cores", "shared_cores"]
 
 SLICE_S: Final = 0.003
 
@@ -100,5 +104,45 @@ def shared_cores(world: World, *, cores: int, rivals: int, callback_s: float) ->
         yield
     finally:
         machine.is_on = False
+        for process in processes:
+            world.loop.thaw(process)
+
+
+class DedicatedCore:
+    """Runs the callbacks of one process in order, each once its predecessor's time has passed."""
+
+    def __init__(self, loop: SimLoop, process: Process, callback_s: float | None) -> None:
+        self.busy_s = 0.0
+        self._loop, self._process, self._callback_s = loop, process, callback_s
+        self._is_running = False
+        self._backlog = process.frozen = _Backlog(self._wake)
+
+    def _wake(self) -> None:
+        if not self._is_running:
+            self._is_running = True
+            self._loop.call_soon(self._run_next, context=Context())
+
+    def _run_next(self) -> None:
+        self._is_running = self._process.frozen is self._backlog and bool(self._backlog)
+        if not self._is_running:
+            return
+        began = thread_time()
+        if not (handle := self._backlog.pop(0)).cancelled():
+            handle._run()
+        cost_s = thread_time() - began if self._callback_s is None else self._callback_s
+        self.busy_s += cost_s
+        self._loop.call_later(cost_s, self._run_next, context=Context())
+
+
+@contextmanager
+def dedicated_cores(world: World, *, callback_s: float | None) -> Iterator[list[DedicatedCore]]:
+    """Give each running server a core. None of them may be paused or reconnect meanwhile.
+
+    If ``callback_s`` is None, a callback takes its real CPU time, and no run repeats exactly.
+    """
+    processes = [node._running()[0] for node in world.nodes if node.alive]
+    try:
+        yield [DedicatedCore(world.loop, process, callback_s) for process in processes]
+    finally:
         for process in processes:
             world.loop.thaw(process)
