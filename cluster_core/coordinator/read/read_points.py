@@ -110,6 +110,7 @@ class Reads:
         closed: ClosedTimestamps,
     ) -> None:
         self._closed = closed
+        self.node_id = router.node_id
         self.engine = engine
         self.record_cache = router.host.record_cache
         self.pacer = router.host.pacer
@@ -321,10 +322,6 @@ class Reads:
                 raise OutcomeUnknown("as_of is ahead of this server's clock; try again")
 
     # The QueryHost interface (scan/host.py).
-
-    @property
-    def node_id(self) -> NodeId:
-        return self._router.node_id
 
     def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
         replicas, here, servers = self._router.replicas, self._router.node_id, {}
