@@ -18,6 +18,7 @@ import msgspec
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     AlreadyExists,
@@ -31,7 +32,7 @@ from cluster_core.errors import (
 from cluster_core.graph.indexes.unique import index_of
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_parts
-from cluster_core.jobs.ingest.key_buffer import KeyBuffer
+from cluster_core.jobs.ingest.key_buffer import BRIEF_LINGER_S, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
@@ -123,7 +124,8 @@ class IngestPartitions:
         self._under_way: defaultdict[NodeId | None, ByteBudget] = defaultdict(
             partial(ByteBudget, BYTES_UNDER_WAY_MAX)
         )
-        self._gathering = KeyBuffer(self._load)
+        self._gathering = KeyBuffer(self._load, len)
+        self._contested = KeyBuffer(self._contest, len, PIECE_BYTES, BRIEF_LINGER_S)
         self.serve(_REQUIRE_EMPTY, self._serve_empty)
         self.serve(_ENTER, self._serve_enter)
         self.serve(_PARCEL, self._serve_parcel)
@@ -253,9 +255,8 @@ class IngestPartitions:
         return [index for duplicates in answers for index in duplicates or ()]
 
     def _take(self, piece: KeyRun) -> Awaitable[list[int] | None]:
-        if piece.is_contested:
-            return self._contest(piece)
-        return self._gathering.add(
+        buffer = self._contested if piece.is_contested else self._gathering
+        return buffer.add(
             piece.group, piece.turn, piece.run, lingers=piece.lingers, pages=piece.pages
         )
 
@@ -268,10 +269,11 @@ class IngestPartitions:
 
         await self.propose(group, turn, gather)
 
-    async def _contest(self, piece: KeyRun) -> list[int]:
-        pairs = list(PairBatch.decode(piece.run))
-        _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
-        replica, evaluation = self.restoring(piece.group, piece.turn)
+    async def _contest(self, group: GroupId, turn: int, runs: list[bytes]) -> list[int]:
+        await give_way()
+        pairs = list(PairBatch.joined(list(map(PairBatch.decode, runs))))
+        _require_own(group, {key[:3] for key, _ in pairs}, _CONTESTED)
+        replica, evaluation = self.restoring(group, turn)
         draft, duplicates = self._draft(replica), set()
         for key, value in pairs:
             there = evaluation.plain(key)

@@ -20,7 +20,7 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
+from cluster_core.common.types import Digest, GroupId, NodeId, Timestamp, group_of
 from cluster_core.common.versioning.versions import COLUMN_PAGES
 from cluster_core.errors import BackupDamaged, KotobaError, Unavailable
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
@@ -49,6 +49,7 @@ from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
+from cluster_core.jobs.ingest.key_buffer import BRIEF_LINGER_S, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
 from cluster_core.replication.messaging.methods import Method
@@ -68,6 +69,9 @@ USUAL_BYTES_PER_TURN: Final = 384 << 10
 """The same for the vectorized path: 2,500 edges take 4 ms, rows with many properties 20 ms."""
 UNPACKED_BYTES_MAX: Final = 32 << 20
 """Decompressed bulk load bytes per server, plus one segment. A small one may expand to 16 MiB."""
+COMBINED_BYTES: Final = 4 << 20
+"""The pairs that are split by partition together: those of about ten segments of a backup."""
+_ALL_GROUPS: Final = 0
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -126,6 +130,10 @@ def _remembered(key: RequestKey, partitions: Partitions) -> list[Pair]:
     return pairs
 
 
+def _size_of(pairs: list[PairBatch]) -> int:
+    return sum(batch.size for batch in pairs)
+
+
 class SegmentLoader:
     """Loads segments locally, and distributes those of a backup among the servers."""
 
@@ -138,6 +146,7 @@ class SegmentLoader:
         self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
         self._unpacked = ByteBudget(UNPACKED_BYTES_MAX)
+        self._combined = KeyBuffer(self._send, _size_of, COMBINED_BYTES, BRIEF_LINGER_S)
         rpc.serve(_LOAD, self._serve_page)
 
     @property
@@ -182,10 +191,20 @@ class SegmentLoader:
         if keeps_keys:
             records = (_remembered(key, self._ingest.partitions) for key in keys)
             pairs.append(PairBatch.of(list(chain.from_iterable(records))))
-        pieces = pieces_of(pairs, turn, lingers=lingers)
+        sent = (
+            self._combined.add(_ALL_GROUPS, turn, PairBatch.joined_by_kind(pairs), lingers=True)
+            if lingers
+            else self._ingest.put(pieces_of(pairs, turn, lingers=False))
+        )
         del page, rows, pairs  # free tens of thousands of objects before the wait
-        await self._ingest.put(pieces)
+        await sent
         return tally
+
+    async def _send(self, _: GroupId, turn: int, pages: list[list[PairBatch]]) -> None:
+        await give_way()
+        pieces = pieces_of(list(chain.from_iterable(pages)), turn, lingers=True, pages=len(pages))
+        pages.clear()  # as in load
+        await self._ingest.put(pieces)
 
     async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
         """Like :meth:`load` for a segment or column page of a client. Returns its row count."""

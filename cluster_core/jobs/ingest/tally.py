@@ -1,22 +1,29 @@
 """Vectorized counting for ingest verification (``verifier.py``): checksums and index entries.
 
-First versions without an index are processed in batches, all others row by row. The batch path
-mirrors, in numpy, the ENTITY, LABEL, OUT and IN keys of ``storage/keys.py``, the first-version
-records of ``graph/model/records.py`` and ``hash_of`` in ``archive/rows.py``. Sizes and constants
-come from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
+First versions are processed in batches; later ones and indexed edges row by row. The batch path
+mirrors, in numpy, the ENTITY, LABEL, UNIQUE, OUT and IN keys of ``storage/keys.py``, the
+first-version records of ``graph/model/records.py`` and ``hash_of`` in ``archive/rows.py``. Sizes
+and constants come from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
 """
 
 from __future__ import annotations
 
-from functools import partial
+from collections import defaultdict
 from hashlib import sha256
+from itertools import compress
 from typing import Final, NamedTuple
 
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
-from cluster_core.graph.indexes.definitions import PRESENT, Indexes
+from cluster_core.common.types import ID_BYTES, GroupId, Timestamp, group_of
+from cluster_core.graph.indexes.definitions import PRESENT, Indexes, entry_value
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, entries_of
-from cluster_core.graph.indexes.unique import NO_UNIQUE_INDEXES, UniqueIndexes
+from cluster_core.graph.indexes.unique import (
+    NO_UNIQUE_INDEXES,
+    UniqueIndexes,
+    UniqueKey,
+    keys_in_index,
+    partitions_of_keys,
+)
 from cluster_core.graph.model.records import (
     DIGEST_BYTES,
     EDGE,
@@ -24,6 +31,7 @@ from cluster_core.graph.model.records import (
     KIND_MASK,
     VERTEX,
     VERTEX_RECORD_HEAD,
+    all_properties,
     edge_ends,
     is_first_version,
     record_created_at,
@@ -41,6 +49,7 @@ from cluster_core.jobs.ingest.batch_encoder import (
 from cluster_core.jobs.ingest.byte_matrix import (
     Column,
     Matrix,
+    chosen,
     cut,
     matrix_of,
     np,
@@ -53,6 +62,7 @@ from cluster_core.jobs.ingest.byte_matrix import (
     side_by_side,
     sizes_of,
     strings_in,
+    written,
 )
 from cluster_core.jobs.ingest.job import Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
@@ -62,6 +72,9 @@ __all__ = ["CountContext", "Counted", "RecordCounter", "count_entries"]
 
 _RECORD_KEY: Final = (keys.TABLE_PREFIX_BYTES, ID_BYTES, keys.TIMESTAMP_BYTES)
 _HEAD_BYTES_MAX: Final = sum(EDGE_RECORD_HEAD) + LABEL_BYTES_MAX
+_DECODING_WORK: Final = 2
+_ROW_BY_ROW_WORK: Final = 8
+"""The extra cost of a record, in that of a pair of the batch path."""
 _ODD: Final = 0x9E3779B97F4A7C15
 """2^64 divided by the golden ratio. Multiplying by it is invertible and mixes the bits well."""
 
@@ -162,6 +175,12 @@ class RecordCounter:
         self.pairs: list[PairBatch] = []
         self._asked = asked
         self._indexed = {*asked.indexes, *asked.unique, *asked.edge_indexes}
+        self._extra_work = 0
+
+    @property
+    def work(self) -> int:
+        """The estimated cost so far, in pairs."""
+        return sum(map(len, self.pairs)) + self._extra_work
 
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
         """Count ENTITY records, given all versions of some keys in order."""
@@ -207,37 +226,59 @@ class RecordCounter:
 
     def _count_vertices(self, records: _Records, size: int) -> tuple[Tally, Column]:
         encoded = cut(records.heads, *VERTEX_RECORD_HEAD, size)[-1]
-        are_usual = rows_passing(encoded, self._are_plain)
+        are_usual = rows_passing(encoded, lambda labels: labels_in(labels) is not None)
         records = records.at(np.flatnonzero(are_usual))
         _, rests, _, _, encoded = cut(records.heads, *VERTEX_RECORD_HEAD, size)
-        labels, ends = strings_in(encoded), strings_in(side_by_side(records.ids, records.times))
-        prefix_of = partial(keys.label_prefix, self._asked.group, VERTEX)
-        prefixes = {own: list(map(prefix_of, labels_in(own) or ())) for own in set(labels)}
-        entries = [
-            (prefix + end, PRESENT)
-            for own, end in zip(labels, ends, strict=True)
-            for prefix in prefixes[own]
-        ]
-        self.pairs.append(PairBatch.of(entries))
         names = side_by_side(records.ids, rests)
+        places_of: defaultdict[str, list[int]] = defaultdict(list)
+        for place, labels in enumerate(map(labels_in, strings_in(encoded))):
+            for label in labels or ():
+                places_of[label].append(place)
+        ends, entries = strings_in(side_by_side(records.ids, records.times)), []
+        for label, places in places_of.items():
+            prefix = keys.label_prefix(self._asked.group, VERTEX, label)
+            entries += [(prefix + ends[place], PRESENT) for place in places]
+            if label in self._indexed:
+                self._index_vertices(label, records.at(np.array(places)), names[places])
+        self.pairs.append(PairBatch.of(entries))
         return Tally(total=self._sum(names, records.times), vertices=len(names)), are_usual
 
-    def _are_plain(self, encoded: bytes) -> bool:
-        """Like :meth:`_is_plain`, for the labels of a vertex."""
-        labels = labels_in(encoded)
-        return labels is not None and self._indexed.isdisjoint(labels)
+    def _index_vertices(self, label: str, records: _Records, names: Matrix) -> None:
+        """Collect the entries of these vertices in the property and unique indexes of ``label``."""
+        self._extra_work += _DECODING_WORK * len(names)
+        maps = list(all_properties(chosen(records.batch, records.places)))
+        group, digests, times = self._asked.group, strings_in(names), strings_in(records.times)
+        for indexed, index in self._asked.indexes.get(label, ()):
+            values = (entry_value(indexed, properties) for properties in maps)
+            entries = [
+                (keys.valued(group, index, VERTEX, value, digest) + time, PRESENT)
+                for value, digest, time in zip(values, digests, times, strict=True)
+            ]
+            self.pairs.append(PairBatch.of(entries))
+        for index, unique in self._asked.unique.get(label, ()):
+            columns = [[properties.get(name) for properties in maps] for name in unique]
+            if any(found := keys_in_index(index, columns)):
+                self._add_unique(list(filter(None, found)), list(compress(digests, found)))
+
+    def _add_unique(self, unique_keys: list[UniqueKey], owners: list[bytes]) -> None:
+        homes = map(group_of, partitions_of_keys(unique_keys, self._asked.partitions))
+        groups = written(np.fromiter(homes, np.intp), keys.GROUP_BYTES)
+        hashed = matrix_of(unique_keys, len(unique_keys[0]))
+        time = keys.versioned(b"", self._asked.as_of)
+        self.pairs.append(PairBatch.of_fields(groups, keys.UNIQUE, hashed, time, values=owners))
 
     def _sum(self, names: Matrix, times: Matrix) -> bytes:
         """Return the checksum of first versions whose keys end in the inverted ``times``."""
         if self._asked.checksum is ChecksumKind.ROW_HASHES:
             rows = strings_in(side_by_side(names, names, ~times, ~times))
             names = rows_in(b"".join([sha256(row).digest() for row in rows]), DIGEST_BYTES)
-        sums = [int(word.sum(dtype=np.uint64)) for word in names.view(">u4").T]
+        sums = names.view(">u4").sum(axis=0, dtype=np.uint64).tolist()
         return sum_bytes(sum(part << 32 * at for at, part in enumerate(reversed(sums))))
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """Count row by row."""
         group, partitions, indexes, unique, as_of, checksum, edge_indexes = self._asked
+        self._extra_work += _ROW_BY_ROW_WORK * len(records)
         pairs, terms = [], []
         entries: list[Pair] = []
         for stored, record in records:

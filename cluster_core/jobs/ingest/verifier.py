@@ -19,7 +19,6 @@ from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 from cluster_core.graph.indexes.constraints import Constraints, violations_of
-from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.jobs.archive.rows import ChecksumKind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
@@ -38,11 +37,11 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["IngestVerifier"]
 
 TURN_BYTES: Final = 512 << 10
-"""Bytes scanned per time slice: 4,000 usual records. An eighth of that is used if there are
-indexes, which need the row-by-row path.
-"""
+"""Bytes scanned per time slice: 4,000 usual records."""
 TURN_PAIRS: Final = 6_000
-"""Roughly the pairs produced per time slice. A vertex may have 100 labels and as many indexes."""
+"""The ``RecordCounter.work`` per time slice. A vertex may have 100 labels and as many indexes."""
+CONSTRAINT_WORK: Final = 8
+"""The cost of checking a record against constraints, in that unit."""
 STEP_TURNS: Final = 10
 """Time slices per step. Each step costs a request, a Raft round and a log entry."""
 VERTICES_KEPT_S: Final = 900.0
@@ -146,22 +145,23 @@ class IngestVerifier:
     ) -> tuple[Tally, list[KeyRun], bytes]:
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         begin, end = prefix + step.begin, keys.after(prefix + table)
-        has_indexes = any(
-            one.state < IndexState.DROPPING for one in evaluation.definitions.values()
-        )
-        most = TURN_BYTES // 8 if table == keys.ENTITY and has_indexes else TURN_BYTES
-        tally, size = Tally(), most // 16
+        tally, size = Tally(), TURN_BYTES // 16
         pieces: list[KeyRun] = []
+        unique: list[PairBatch] = []  # split once per step, as they go to all partitions
         for _ in range(STEP_TURNS):
             names, values = self._engine.read(DATA, begin, end, size)
             if not names:
-                return tally, pieces, b""
-            counted, pairs = self._count_some(evaluation, step, passed, names, values)
+                begin = prefix
+                break
+            counted, pairs, work = self._count_some(evaluation, step, passed, names, values)
             tally += counted
-            pieces += pieces_of(pairs, step.turn, lingers=False)
+            parts = [batch.parted_by(keys.UNIQUE) for batch in PairBatch.joined_by_kind(pairs)]
+            unique += (contested.narrowed() for contested, _ in parts)
+            pieces += pieces_of([others for _, others in parts], step.turn, lingers=False)
             begin = keys.split_version(names[-1])[0] + keys.ALL_VERSIONS  # the newest was read
-            size = min(most, 8 * size, size * TURN_PAIRS // max(1, sum(map(len, pairs))) + 1)
+            size = min(TURN_BYTES, 8 * size, size * TURN_PAIRS // max(1, work) + 1)
             await give_way()
+        pieces += pieces_of(unique, step.turn, lingers=True)
         return tally, pieces, begin[len(prefix) :]
 
     def _count_some(
@@ -171,11 +171,11 @@ class IngestVerifier:
         passed: _Vertices,
         names: list[bytes],
         values: list[bytes],
-    ) -> tuple[Tally, list[PairBatch]]:
-        """Count one batch, and return the label and index entries of its records."""
+    ) -> tuple[Tally, list[PairBatch], int]:
+        """Count one batch, and return the label and index entries of its records, and its work."""
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
-            return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
+            return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), [], 0
         partitions = self._ingest.partitions
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
         checksum = ChecksumKind.of_ingest(is_bulk_load=step.is_bulk_load)
@@ -192,9 +192,11 @@ class IngestVerifier:
         )
         tally, vertices = records.count(names, values)
         passed.add(vertices)
+        work = records.work
         if evaluation.constraints:
+            work += CONSTRAINT_WORK * len(names)
             tally += Tally(duplicates=_violated(evaluation.constraints, names, values))
-        return tally, records.pairs
+        return tally, records.pairs, work
 
     def _dangling(self, group: GroupId, ends: Column) -> int:
         """Count entries whose vertex is missing, which includes entries in the wrong partition."""

@@ -121,6 +121,22 @@ async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS, version: int =
     return sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
 
 
+def test_segments_are_sent_together_but_a_damaged_one_fails_alone() -> None:
+    ingest = Mock(partitions=SEVEN, cluster_version=lambda: 11, put=AsyncMock())
+    rows = [created(block, 5) for block in (USUAL[0][:-1], *USUAL)]
+
+    async def restore(_: World) -> None:
+        loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig())
+        loads = (loader.load(Segment([row]), 1, 5, keeps_keys=True) for row in rows)
+        outcomes = await asyncio.gather(*loads, return_exceptions=True)
+        assert list(map(type, outcomes)) == [BackupDamaged, *[Tally] * len(USUAL)]
+
+    play(0, restore, nodes=1)
+    ingest.put.assert_awaited_once()
+    sent = sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
+    assert sent == sorted(pair for row in rows[1:] for pair in pairs_of(row, SEVEN, LIMITS))
+
+
 def column_page(label: bytes, properties: bytes) -> bytes:
     """A page with a usual edge, and one with these encoded fields."""
     page, fields = ColumnPage(255), ([bytes(16)] * 2, [ADA] * 2, [BOB] * 2, [b"\xa0", properties])
@@ -210,6 +226,43 @@ def test_record_checksums_match_on_both_paths(indexes: Any, checksum: ChecksumKi
     ids = [keys.entity_id(key) for key, record in living if record_kind(record) == VERTEX]
     assert vertices.tolist() == list(map(int.from_bytes, ids))
     assert (tally.vertices, tally.edges) == (3, 5)
+
+
+def test_indexed_vertices_get_the_same_entries_in_batches() -> None:
+    values = [1, 1.0, "x", "x" * 2_000, True, float("nan"), [1, 2], *OTHERS.values()]
+    maps = [{}, *({"a": value, "b": number} for number, value in enumerate(values))]
+    blocks = [
+        first_node_block(labels, properties, bytes(16))
+        for labels in ([], ["A"], ["B"], ["C"], ["A", "B"], ["B", "C"])
+        for properties in maps
+    ]
+    rows = [created(block, 255 + number) for number, block in enumerate(blocks)]
+    records = sorted(pairs_of(row, ONE, LIMITS)[0] for row in rows)
+    indexes: Any = {"A": (("a", 1), (("a", "b"), 2))}
+    unique = {"A": ((3, ("a",)), (4, ("absent",))), "B": ((5, ("b",)), (6, ("a", "b")))}
+    context = CountContext(1, SEVEN, indexes, unique, 511, ChecksumKind.ROW_HASHES)
+    quickly, slowly = RecordCounter(context), RecordCounter(context)
+    with patch.object(quickly, "_count_each", wraps=quickly._count_each) as singly:
+        tally, _ = quickly.count(*columns(records))
+    singly.assert_called_once_with([])
+    assert tally == Tally() + slowly._count_each(records)
+    assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
+
+
+async def test_a_step_sends_each_partition_one_run_of_unique_keys() -> None:
+    blocks = [first_node_block(["A"], {"a": number}, bytes(16)) for number in range(300)]
+    records = sorted(pairs_of(created(block, 5), ONE, LIMITS)[0] for block in blocks)
+    engine = Mock()
+    engine.read.side_effect = [columns(records[at : at + 100]) for at in range(0, 400, 100)]
+    unique = {"A": ((1, ("a",)),)}
+    evaluation = Mock(indexes={}, unique_indexes=unique, edge_indexes={}, constraints={})
+    step = verifier._VerifyRequest(1, 1, 9, keys.ENTITY, False)
+    checking = verifier.IngestVerifier(Mock(partitions=SEVEN), engine)
+    tally, pieces, rest = await checking._count(evaluation, step, Mock())
+    contested = [piece for piece in pieces if piece.is_contested]
+    assert [piece.group for piece in contested] == list(SEVEN.groups)
+    assert sum(len(PairBatch.decode(piece.run)) for piece in contested) == tally.vertices == 300
+    assert rest == b""
 
 
 def test_each_kind_of_checksum_is_verified_as_its_sender_computes_it() -> None:
@@ -335,7 +388,7 @@ async def test_waiting_runs_are_batched_by_turn_and_fail_together() -> None:
         if turn == 1:
             raise Conflict("this restore is over")
 
-    add = KeyBuffer(load).add
+    add = KeyBuffer(load, len).add
     brought = [(1, b"x"), (2, b"b"), (1, b"y"), (2, large), (2, b"c")]
     adding = (add(1, turn, run, lingers=False) for turn, run in brought)
     errors = await asyncio.gather(*adding, return_exceptions=True)
@@ -350,7 +403,7 @@ def test_pages_are_batched_as_long_as_more_keep_arriving() -> None:
         loaded.append(len(runs))
 
     async def bring(_: World) -> None:
-        add, adding = KeyBuffer(load).add, []
+        add, adding = KeyBuffer(load, len).add, []
         for pause_s in (*[LINGER_S / 2] * (PAGES_GATHERED + 1), 2 * LINGER_S, 0):
             adding.append(asyncio.ensure_future(add(1, 1, b"run", lingers=True)))
             await asyncio.sleep(pause_s)
