@@ -26,7 +26,7 @@ from cluster_core.common.scheduling.scheduler import (
     scheduler,
 )
 
-__all__ = ["FLOOR", "SHARE", "Pacer", "Work", "paced_until"]
+__all__ = ["FLOOR", "SHARE", "SLICE_S_MAX", "Pacer", "Work", "paced_until"]
 
 Work = Literal[
     "backups",
@@ -37,6 +37,7 @@ Work = Literal[
     "index_builds",
     "record_expiry",
     "replica_copies",
+    "search_builds",
 ]
 
 SHARE: Final = 0.2

@@ -8,12 +8,24 @@ from itertools import pairwise
 import pytest
 
 from cluster_core.common.scheduling.pacer import Pacer
+from cluster_core.coordinator.derived.search.local_index import LocalIndex
+from cluster_core.coordinator.derived.search.pacing import BuildPacing
 from cluster_core.coordinator.write import writes
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode
 from cluster_core.scan.plan import Get
+from cluster_core.search import vector_space
 from cluster_core.txn import edge_batches, executor
+from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.column_cache import stored_or_cached
+from tests.simulation.schedules.search import (
+    SAVED_S,
+    builds,
+    cypher,
+    indexed,
+    play_searched,
+    searched,
+)
 from tests.simulation.schedules.steps import IDLE, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
@@ -67,3 +79,48 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
         assert await stored_or_cached(reader, seek) == list(range(NODES - 1))
 
     play(0, scenario, config=IDLE)
+
+
+@pytest.mark.parametrize(
+    ("has_clients", "is_awaited"), [(True, False), (True, True), (False, False)]
+)
+def test_a_search_index_build_is_paced_unless_a_search_waits(monkeypatch, has_clients, is_awaited):
+    apply = LocalIndex._apply
+
+    async def slow_apply(*arguments):
+        await asyncio.sleep(0.05)
+        await apply(*arguments)
+
+    monkeypatch.setattr(LocalIndex, "_apply", slow_apply)
+    monkeypatch.setattr(Pacer, "is_active", has_clients)
+
+    async def scenario(world):
+        await settle(world)
+        node = world.nodes[0]
+        await cypher(node, "UNWIND range(1, 120) AS x CREATE (:Doc {v: [x]})")
+        await cypher(node, INDEXES["near"])
+        while not (is_awaited or builds(node)):  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        assert await searched(node) == list(range(1, 10))
+        pacer = node.cluster.node.host.pacer
+        rests = pacer.waited_s["search_builds"] / pacer.ran_s["search_builds"]
+        assert rests > 3 if has_clients and not is_awaited else rests < 1
+
+    play_searched(scenario, 0)
+
+
+def test_the_vector_graph_is_paced_for_a_build_but_not_for_later_writes(monkeypatch):
+    steps, run = [], BuildPacing.run
+    monkeypatch.setattr(BuildPacing, "run", lambda *given: steps.append(1) or run(*given))
+    monkeypatch.setattr(vector_space, "_GRAPH_FROM_US", -1)
+
+    async def scenario(world):
+        node, *_ = await indexed(world)
+        assert len(steps) == len(world.nodes)
+        await cypher(node, "CREATE (:Doc {v: [4]})")
+        await asyncio.sleep(SAVED_S)
+        (index,) = node.cluster.node.default.searches.local.values()
+        assert (index.current.rows.count, index.current.structure.backlog) == (4, 0)
+        assert len(steps) == len(world.nodes)
+
+    play_searched(scenario, 0)

@@ -104,6 +104,7 @@ class SearchIndexes:
             self._demand_sharding,
             self._drop_outdated,
             random,
+            router.host.pacer,
         )
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
@@ -280,7 +281,7 @@ class _Upkeep:
             is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else refresh_s)
         if is_due:
             del content
-            await index.at(await self._resources.feed.now())
+            await index.at(await self._resources.feed.now(), is_search=False)
             self._followed_at = self._now()
         await index.replace_if_due()
         if self._now() > index.historic_used_at + RETAINED_MS / 1000:
@@ -292,7 +293,7 @@ class _Upkeep:
         if len(freed := rows.release(rows.watermark - first_of_ms(RETAINED_MS))):
             await resources.workers.background(partial(structure.remove, freed))
         if structure.backlog:
-            await resources.workers.background(structure.maintain)
+            await self._index.maintain(content)
             if structure.saves_maintenance:
                 content.saved_revision = None
             if not self._index.find_room(content):

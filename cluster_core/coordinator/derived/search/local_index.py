@@ -24,7 +24,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from contextlib import aclosing, suppress
+from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -33,12 +33,14 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.metrics import SearchMetrics
 from cluster_core.common.resources.memory import SMALL_BYTES
-from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.pacer import SLICE_S_MAX, Pacer
+from cluster_core.common.scheduling.scheduler import give_way, scheduler
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.memory import SearchMemory
+from cluster_core.coordinator.derived.search.pacing import BuildPacing
 from cluster_core.coordinator.derived.version_source import ChangeCursor, PartitionState
 from cluster_core.errors import (
     HistoryCollected,
@@ -95,6 +97,7 @@ class Resources:
     drop_outdated: Callable[[], None]
     """Calls :meth:`LocalIndex.drop_outdated` of every index."""
     random: Random
+    pacer: Pacer
 
 
 @dataclass(slots=True, eq=False)
@@ -113,6 +116,13 @@ class Content:
     """It was outdated before it was finished, and gave up its room. Its build or load must end."""
     leeway: float = 0.0
     """The random factor of its limit on released rows, once that is needed."""
+    built_rows: int = 0
+    """The row count at the end of its build, or 0 once the library's index has had them all."""
+
+    @property
+    def has_build_backlog(self) -> bool:
+        """True while rows of its build wait for the library's index, which slows searches."""
+        return self.built_rows > 0 and self.structure.backlog > self.rows.count - self.built_rows
 
     @property
     def size_bytes(self) -> int:
@@ -128,6 +138,7 @@ class LocalIndex:
 
     def __init__(self, definition: IndexDefinition, resources: Resources) -> None:
         self.definition: Final = definition
+        self.pacing: Final = BuildPacing(resources.pacer)
         self.current: Content | None = None
         self.historic: Content | None = None
         """The index of the latest search below the floor. It serves one timestamp."""
@@ -253,15 +264,22 @@ class LocalIndex:
             self.discard()
             self.is_evicted = self._may_load = True
 
-    async def at(self, point: ReadPoint, patience_s: float | None = None) -> Content:
+    async def at(
+        self, point: ReadPoint, patience_s: float | None = None, *, is_search: bool = True
+    ) -> Content:
         """Return content that serves ``point`` in this turn. Raises a KotobaError.
 
         With ``patience_s``, a build that takes longer goes on, and this call raises Unavailable.
+        Builds are not paced while they delay a search.
         """
+        waiting = self.pacing.waiting_search if is_search else nullcontext
+        if is_search and self.current is not None and self.current.has_build_backlog:
+            self.pacing.note_delayed_search()
         while not self.is_closed:
             content = self.valid()
             if content is None and self._is_replacing:
-                await _outcome(self._replacement, patience_s, is_own=False)
+                with waiting():
+                    await _outcome(self._replacement, patience_s, is_own=False)
             elif content is None or point.timestamp > content.rows.watermark:
                 is_idle = self._task is None or self._task.done()
                 if is_idle and content is not None and not content.cursor.stale(point):
@@ -271,7 +289,8 @@ class LocalIndex:
                     raise self.too_large()
                 if is_idle:
                     self._task = self._start(self._reach(content, point))
-                await _outcome(self._task, None if content else patience_s, is_own=is_idle)
+                with nullcontext() if content else waiting():
+                    await _outcome(self._task, None if content else patience_s, is_own=is_idle)
             elif point.timestamp >= content.rows.floor:
                 return content
             elif (historic := self._historic_at(point, content.held)) is not None:
@@ -282,7 +301,8 @@ class LocalIndex:
             else:
                 if is_idle := self._historic_task is None or self._historic_task.done():
                     self._historic_task = self._start(self._build_historic(point, content.held))
-                await _outcome(self._historic_task, None, is_own=is_idle)
+                with waiting():
+                    await _outcome(self._historic_task, None, is_own=is_idle)
         raise self.closed()
 
     async def replace_if_due(self) -> None:
@@ -345,12 +365,13 @@ class LocalIndex:
     async def _open(self, point: ReadPoint) -> None:
         now = asyncio.get_running_loop().time
         began = now()
+        self.pacing.begin_build()
         try:
             if self.current is not None or (content := await self._loaded(point)) is None:
                 self._held = self._resources.held()
                 content = await self._built(point, self._held)
         finally:
-            self._build_s = now() - began
+            self._build_s = max(now() - began - self.pacing.rested_s, 0.0)
         await self._catch_up(content)
         if content.is_abandoned:
             raise _Stale
@@ -376,8 +397,18 @@ class LocalIndex:
     async def _drain(self, content: Content) -> None:
         """Make a replacement as fast as the content that still serves, if there is any."""
         while self.current is not None and content.structure.backlog:
-            await self._resources.workers.background(content.structure.maintain)
+            await self.maintain(content)
             self._require_room(content)
+
+    async def maintain(self, content: Content) -> None:
+        """Move some of the backlog into the library's index.
+
+        Only the rows of a build are paced: for later ones, the index must keep up with the writes.
+        """
+        step = self._resources.workers.background(content.structure.maintain)
+        await (self.pacing.run(step) if content.has_build_backlog else step)
+        if not content.has_build_backlog:
+            content.built_rows = 0
 
     def overflow(self) -> None:
         """Give up the content because it does not fit, and pause before another build of it."""
@@ -482,6 +513,8 @@ class LocalIndex:
 
         pages = self._feed.snapshot(definition, content.structure, partitions, point, cursor)
         self._unfinished.append(content)
+        steady_s = scheduler().steady_s
+        began = steady_s()
         try:
             async with aclosing(pages):
                 async for page, progress in pages:
@@ -491,6 +524,10 @@ class LocalIndex:
                     await self._resources.memory.admit_page(size)
                     await self._apply(content, page)
                     self.progress = progress
+                    # A page that took longer has waited for a peer, for memory or for requests.
+                    await self.pacing.rest(min(steady_s() - began, SLICE_S_MAX))
+                    began = steady_s()
+            content.built_rows = rows.count
             if not is_historic:
                 await self._drain(content)
         finally:
