@@ -110,8 +110,13 @@ class RestoreApi(FacadeBase):
 
     async def restoring(self) -> RestoreStatus:
         """Return the progress of the last restore or bulk load. Raises NotFound."""
-        restores = await self._restores()
-        return await restores.status(self._deadline(None))
+        database = await self.node.databases.named(self._name, self._deadline(None))
+        status = await database.restores.status(self._deadline(None))
+        has_cache = database.config.storage.column_cache_bytes_max > 0
+        if status.initial and status.state == "done" and has_cache:
+            progress = await database.statements.columns.warm_up()
+            status.cache_percent = None if progress is None else min(round(100 * progress, 1), 99.0)
+        return status
 
     async def insist_on_restore(self, state: Obstacle) -> RestoreStatus:
         """Force a restore past ``state``: damaged segments, a checksum mismatch, or unexpired

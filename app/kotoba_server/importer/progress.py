@@ -87,7 +87,7 @@ class Meter:
         seconds = max(time.monotonic() - self._began, 1e-3)
         parts = [f"{self.rows:,} {self._unit}"] if self.rows else []
         rate = (self.rows - self._rows_base) / seconds
-        if rate:
+        if rate and self._unit != "%":
             parts.append(f"{rate:,.0f} {self._unit}/s")
         done = position - self._base
         if self._size is not None and done > 0 and position < self._size:

@@ -715,6 +715,9 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """True if the backup has users or API keys that are not restored, and this cluster had none
     when the restore began."""
     notes: list[RestoreNote] | None = None
+    cache_percent: float | None = None
+    """After a bulk load: the progress of this server's first build of the column cache. None if
+    none is due, or once it has ended."""
 
 
 class RestoreNote(Struct, frozen=True, kw_only=True, omit_defaults=True):

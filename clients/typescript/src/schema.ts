@@ -5247,6 +5247,11 @@ export interface components {
             is_unprotected?: boolean | null;
             /** Notes */
             notes?: components["schemas"]["RestoreNote"][] | null;
+            /**
+             * Cache Percent
+             * @description After a bulk load: the progress of this server's first build of the column cache. Null if none is due, or once it has ended.
+             */
+            cache_percent?: number | null;
         };
         /**
          * RestoreNote

@@ -484,6 +484,10 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     when the restore began.
     """
     notes: list[RestoreNote] = []
+    cache_percent: float | None = None
+    """After a bulk load: the progress of this server's first build of the column cache. Null if
+    none is due, or once it has ended.
+    """
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

@@ -81,6 +81,8 @@ class Builds:
         self.began = 0.0
         self.ends = 0.0
         """When the running build is expected to have read all partitions."""
+        self.progress = 0.0
+        """The share of the store that it has read."""
         self._held: frozenset[Partition] | None = None
         """The partitions of the last generation, even if that has been closed."""
         self._measured_bytes = 0.0
@@ -190,7 +192,7 @@ class Builds:
                     if self._sharding.held() is not None:
                         del builder
                         return await self._built(point)
-                read = (len(cursor.states) + page.partial) / len(partitions)
+                read = self.progress = (len(cursor.states) + page.partial) / len(partitions)
                 if now() >= reported_at + REPORT_S:
                     reported_at = now()
                     log.info(_PROGRESS, self._database, 100 * read)

@@ -152,6 +152,8 @@ class ColumnCache:
         self._current: Current | None = None
         self._building: asyncio.Task[None] | None = None
         self._build_waiters = 0
+        self._attempted_epoch: int | None = None
+        """The epoch of the last build that ended, unless it found the store unreadable."""
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
         self._built_s = 0.0
@@ -581,6 +583,22 @@ class ColumnCache:
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
+    async def warm_up(self) -> float | None:
+        """Start this epoch's first build of a large graph, and return its progress from 0 to 1.
+
+        Returns None if no such build is due, or once it has ended, even by a failure.
+        """
+        is_due = self._attempted_epoch != self._epoch() and self._valid() is None
+        if not (is_due and self.is_enabled and self._source.has_large_graph()):
+            return None
+        self._note_read()
+        if self._building is None:
+            with suppress(KotobaError):
+                point = await self._now()
+                if self._valid() is None:
+                    self.build(point)
+        return self._builds.progress
+
     async def _rest(self, worked_s: float) -> None:
         """A build gets more time once statements ask for the cache, and all while one waits."""
         is_wanted = self._read_at + RECENT_S > self._builds.began
@@ -589,6 +607,7 @@ class ColumnCache:
 
     async def _build(self, point: ReadPoint) -> None:
         loop, current, retry_s = asyncio.get_running_loop(), None, RETRY_S
+        epoch: int | None = self._epoch()
         try:
             await self._sweep()
             applied = self.backlog.applied()
@@ -615,10 +634,13 @@ class ColumnCache:
             retry_s = REFUSED_PAUSE_S
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
+            if not (self._builds.progress or isinstance(error, CacheFailed)):
+                epoch = None
             modes = {replica.mode.name for replica in self._router.replicas.values()}
             if isinstance(error, NoLeader) and "following" in modes:
                 retry_s = 0.0  # a standby's servers learn of each new window moments apart
         finally:
+            self._attempted_epoch, self._builds.progress = epoch, 0.0
             self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
             pause_s = 0 if current else retry_s + min(FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
             self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0

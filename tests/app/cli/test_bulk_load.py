@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.coordinator.derived.version_source import LARGE_GRAPH_VERSIONS
 from cluster_core.graph.model.blocks import first_node_block
 from cluster_core.jobs.archive.segments import Segment, encode_page
 from kotoba_server.cli import run
@@ -162,3 +164,29 @@ def test_uploaded_segments_must_match_their_checksum(
     assert kotoba(url, "restore", "--force") == 0
     assert len(found(url, "find_nodes")) == 1
     assert kotoba(url, "restore", "--force") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("database", "cache_bytes", "builds"),
+    [
+        ("shop", 64 << 20, {1}),
+        pytest.param("neo4j", 64 << 20, {1}, marks=pytest.mark.full),
+        pytest.param("neo4j", 0, {0}, marks=pytest.mark.full),
+        pytest.param("neo4j", 1_000, {0, 1}, marks=pytest.mark.full),
+    ],
+)
+def test_a_bulk_load_of_a_large_graph_ends_after_the_first_build_of_the_cache(
+    tmp_path: Path, database: str, cache_bytes: int, builds: set[int]
+) -> None:
+    people = tmp_path / "people.csv"
+    people.write_text("\n".join([":ID", *map(str, range(LARGE_GRAPH_VERSIONS * 5 // 4)), ""]))
+    options = {"partition_count": 2, "column_cache_bytes_max": cache_bytes}
+    with LocalCluster(1, folder=tmp_path / "data", options=options) as cluster:
+        cluster.wait_ready(60)
+        url = cluster.urls[0]
+        assert kotoba(url, "databases", "create", "shop") == 0
+        assert kotoba(url, "--database", database, "import", "--bulk", f"--nodes=P={people}") == 0
+        metrics = httpx.get(f"{url}/metrics").text
+        (count,) = re.findall(r"^kotoba_column_cache_builds_total\S* (\S+)", metrics, re.MULTILINE)
+        assert float(count) in builds

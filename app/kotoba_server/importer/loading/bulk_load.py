@@ -45,6 +45,7 @@ from cluster_core.jobs.archive.segments import PAGE_BYTES_MAX, PAGE_ROWS_MAX, pa
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.ledger import Ledger, Place, RowError
+from kotoba_server.importer.loading.cache_progress import watch_cache_build
 from kotoba_server.importer.loading.create_operations import Creations, unknown
 from kotoba_server.importer.loading.loader import Arrived, FileReport, Loader
 from kotoba_server.importer.loading.restore_progress import (
@@ -164,7 +165,7 @@ class BulkLoad:
         self._unique = _unique_among(indexes)
 
     async def load(self, loader: Loader, inputs: Sequence[Identified]) -> list[FileReport]:
-        """Load the files, and return when the cluster has verified them and is open.
+        """Load the files, and return when the cluster has verified and cached them.
 
         ``loader`` must have been created with :meth:`carry`.
         """
@@ -179,6 +180,7 @@ class BulkLoad:
                 exit_code=error.exit_code,
             ) from None
         await self._finish()
+        await watch_cache_build(self._api, self._meter)
         return reports
 
     async def _finish(self) -> None:

@@ -1,0 +1,45 @@
+"""Progress polling for the first build of the column cache, the last phase of a bulk load.
+
+The data is complete by then, so nothing that happens here fails the import.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api
+from kotoba_server.importer.loading.restore_progress import PATH
+from kotoba_server.importer.progress import Meter
+
+__all__ = ["watch_cache_build"]
+
+POLL_S: Final = 0.1
+POLL_S_MAX: Final = 2.0
+START_POLLS_MAX: Final = 25
+"""The wait ends if the build has not begun after so many polls, about half a minute."""
+_PATIENCE_S: Final = 10.0
+
+
+async def watch_cache_build(api: Api, meter: Meter) -> None:
+    """Show the build until it ends. Return at once if the server reports none."""
+    if (percent := await _percent(api)) is None:
+        return
+    meter.note("the data is loaded and the database is open; building the column cache")
+    meter.begin("column cache", 100.0, unit="%")
+    pause_s, polls_left = POLL_S, START_POLLS_MAX
+    while percent is not None and polls_left:
+        meter.advance(percent, max(int(percent) - meter.rows, 0))
+        polls_left -= not percent
+        await asyncio.sleep(pause_s)
+        pause_s, percent = min(1.2 * pause_s, POLL_S_MAX), await _percent(api)
+
+
+async def _percent(api: Api) -> float | None:
+    try:
+        response = await api.request("GET", PATH, patience_s=_PATIENCE_S)
+    except CommandFailed:
+        return None
+    percent: float | None = response.json().get("cache_percent")  # absent up to release 0.6.0
+    return percent

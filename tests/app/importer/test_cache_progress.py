@@ -1,0 +1,50 @@
+"""Tests of a bulk load's wait for the column cache, which must always end without an error."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import GaveUp
+from kotoba_server.importer import progress
+from kotoba_server.importer.loading import cache_progress
+from kotoba_server.importer.loading.cache_progress import START_POLLS_MAX, watch_cache_build
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    monkeypatch.setattr(cache_progress, "POLL_S", 0)
+    monkeypatch.setattr(progress, "_LINE_EVERY_S", 0)
+
+
+def status(percent):
+    return Mock(json=lambda: {"cache_percent": percent})
+
+
+async def polls(*responses):
+    api = Mock(request=AsyncMock(side_effect=responses))
+    await watch_cache_build(api, progress.Meter(None))
+    return api.request.call_count
+
+
+async def test_the_build_is_shown_until_it_ends(capsys):
+    assert await polls(*map(status, [0, 40.5, *[99] * 50, None])) == 53
+    lines = [line.split(",")[0] for line in capsys.readouterr().err.splitlines()]
+    assert lines[1:3] == ["column cache: 40 %", "column cache: 99 %"]
+
+
+@pytest.mark.parametrize(
+    "response",
+    [Mock(json=dict), status(None), CommandFailed("forbidden"), GaveUp("no answer")],
+    ids=["older server", "no build", "refused", "server down"],
+)
+async def test_the_wait_ends_quietly_without_a_report(response, capsys):
+    assert await polls(response) == 1
+    assert not capsys.readouterr().err
+    assert await polls(status(10), response) == 2
+
+
+async def test_a_build_that_never_begins_is_not_awaited():
+    assert await polls(*[status(0)] * 99) == 1 + START_POLLS_MAX
