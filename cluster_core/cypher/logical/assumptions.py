@@ -3,7 +3,8 @@
 A rule may ask for the value of an expression that is the same for every row. The first rewrite gets
 no answers, and only records its questions. Each run answers them with the runtime's evaluator
 (``planner/folding.py``), and takes the variant of the statement that was rewritten with
-those answers. An answer is a truth value or the names of properties, and never other data.
+those answers. An answer is a truth value, the names of properties or the length of a short list,
+and never other data.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ class Unknown(Enum):
 UNKNOWN: Final = Unknown.UNKNOWN
 """The answer if the expression fails, lacks a parameter or has another type."""
 
-Answer: TypeAlias = bool | str | tuple[str, ...] | Unknown | None
-_Subject: TypeAlias = Literal["truth", "name", "names"]
+Answer: TypeAlias = bool | int | str | tuple[str, ...] | Unknown | None
+_Subject: TypeAlias = Literal["truth", "name", "names", "length"]
 
 
 class Question(NamedTuple):
@@ -53,8 +54,11 @@ def answer_of(question: Question, value: Datum) -> Answer:
         return value if value is None or type(value) is bool else UNKNOWN
     if question.subject == "name":
         return cast("str", value) if _is_name(value) else UNKNOWN
-    are_names = type(value) is list and len(value) <= ITEMS_MAX and all(map(_is_name, value))
-    return tuple(value) if are_names else UNKNOWN
+    if type(value) is not list or len(value) > ITEMS_MAX:
+        return UNKNOWN
+    if question.subject == "length":
+        return len(value)
+    return tuple(value) if all(map(_is_name, value)) else UNKNOWN
 
 
 def _is_name(value: Datum) -> bool:
@@ -85,6 +89,9 @@ class Assumptions:
 
     def names(self, expression: Expression) -> tuple[str, ...] | None:
         return answer if isinstance(answer := self._ask("names", expression), tuple) else None
+
+    def length(self, expression: Expression) -> int | None:
+        return answer if isinstance(answer := self._ask("length", expression), int) else None
 
     def _ask(self, subject: _Subject, expression: Expression) -> Answer:
         if (fixed := self._fixed(expression)) is None:

@@ -224,19 +224,28 @@ class _Simplifier:
                 branches.append((condition, result))
         return [*branches, (Constant(True), case.otherwise or Constant(None))]
 
-    def _unroll(self, loop: Quantifier) -> list[Expression] | None:
-        """Only a list of elements or of property names is worth it."""
-        own, items = loop.variable, list[Expression]()
-        assert isinstance(own, Slot)
-        parts = list(loop.condition.walk())
-        if isinstance(loop.source, ListOf) and slots_of(loop.source):
-            items = loop.source.items
-        elif any(isinstance(part, Subscript) and part.index == own for part in parts):
-            if (names := self._known.names(loop.source)) is None:
-                return None
-            items = list(map(Constant, names))
-        else:
+    def _items_of(self, loop: Quantifier, own: Slot) -> list[Expression] | None:
+        """Return the items of a list that is worth unrolling: elements, property names, or
+        values that hold a property name, as ``f`` does in ``n[f.key] = f.value``."""
+        source = loop.source
+        if isinstance(source, ListOf) and slots_of(source):
+            return source.items
+        keys = [part.index for part in loop.condition.walk() if isinstance(part, Subscript)]
+        if own in keys:
+            names = self._known.names(source)
+            return None if names is None else list(map(Constant, names))
+        holds_name = any(own.index in slots_of(key) for key in keys)
+        if not holds_name or (length := self._known.length(source)) is None:
             return None
+        return [Subscript(source, Constant(index), start=source.start) for index in range(length)]
+
+    def _unroll(self, loop: Quantifier) -> list[Expression] | None:
+        """Return the condition of a quantifier for each item of its list."""
+        own = loop.variable
+        assert isinstance(own, Slot)
+        if (items := self._items_of(loop, own)) is None:
+            return None
+        parts = list(loop.condition.walk())
         self._terms += len(parts) * sum(1 for item in items for _ in item.walk())
         if len(items) > ITEMS_MAX or self._terms > _TERMS_MAX or nested_in([loop]):
             return None

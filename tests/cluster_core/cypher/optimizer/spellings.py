@@ -17,6 +17,8 @@ _COMPARISONS = (
     "a.@ = CASE WHEN $yes THEN $value ELSE a.@ END",
     "NOT a.@ <> $value",
     "all(p IN keys($filter) WHERE a[p] = $filter[p])",
+    "all(f IN $maps WHERE a[f.key] = f.value)",
+    "any(f IN $pairs WHERE a[f[0]] = f[1])",
     "any(p IN [$name] WHERE a[p] = $value)",
     "none(n IN [a] WHERE n.@ <> $value)",
 )
@@ -57,6 +59,7 @@ def _wrapped(chance, condition):
 def _statement(place, condition, name, value):
     text = f"{place.replace('@', condition)} RETURN a.id"
     given = {**PARAMETERS, "name": name, "value": value, "filter": {name: value}}
+    given |= {"maps": [{"key": name, "value": value}], "pairs": [[name, value]]}
     return Statement(text, {key: value for key, value in given.items() if f"${key}" in text})
 
 
