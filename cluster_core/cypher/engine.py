@@ -509,6 +509,7 @@ class _QueryProgram:
         run.prepare = _prepare_dynamic
         plan = await self._variant(plan, run.parameters)
         if (usage := run.store.usage) is not None and usage.fingerprint == self.fingerprint:
+            usage.merge_keys = self._info.merge_keys
             if not plan.outline:
                 plan.outline = await self._planning(partial(outline_of, plan.pipeline))
             usage.plan = plan.outline

@@ -8,6 +8,7 @@ import shlex
 import pytest
 
 import kotoba_client
+from cluster_core.coordinator.statements.activity import reports
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.gateway.access import digest_of
@@ -19,7 +20,7 @@ pytestmark = pytest.mark.slow
 MERGE = "MERGE (:`[b]It's` {id: 7})"
 
 
-async def test_the_command_line_suggests_a_command_that_ends_its_advice(capsys):
+async def test_the_command_line_suggests_a_command_that_ends_its_advice(capsys, monkeypatch):
     async with serving(keys=False) as (cluster, address):
 
         async def kotoba(*words):
@@ -35,6 +36,11 @@ async def test_the_command_line_suggests_a_command_that_ends_its_advice(capsys):
         await kotoba(*suggested)
         rows = await over_bolt(cluster, "CALL kotoba.statements()")
         assert (len(rows), [row for row in rows if row["advice"]]) == (3, [])
+        monkeypatch.setattr(reports, "_MERGE_CALLS_MIN", 1)
+        *_, benefit, command = (await kotoba("statements")).splitlines()
+        assert benefit.startswith("if [b]It's.id is unique, a constraint would have sped up MERGE")
+        await kotoba(*shlex.split(command)[3:])
+        assert "would have" not in await kotoba("statements")
         await kotoba("statements", "reset")
         assert "no statement that you may see has run in database neo4j" in await kotoba(
             "statements"

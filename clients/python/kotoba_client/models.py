@@ -511,6 +511,9 @@ class IndexAdvice(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Their share of the statements' time."""
     statements: int
     """The number of fingerprints that lack it."""
+    merge_calls: int | None = None
+    """Above 0 for a uniqueness constraint: the calls that merged by a plain index instead. It saves
+    round trips, so ``saved_rows`` and ``saved_ms`` are 0."""
 
 
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -848,7 +851,7 @@ class StatementSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):
     errors: int
     last_run_at: str
     advice: list[str]
-    """Commands that create the indexes that it lacks, the most useful first."""
+    """Commands that create the indexes and constraints that it lacks, the most useful first."""
     plan: PlanStep | None
     """The plan of its latest run, without values."""
 

@@ -3703,6 +3703,13 @@ export interface components {
              * @description The number of fingerprints that lack it.
              */
             statements: number;
+            /**
+             * Merge Calls
+             * Format: int64
+             * @description Above 0 for a uniqueness constraint: the calls that merged by a plain index instead. It saves round trips, so `saved_rows` and `saved_ms` are 0.
+             * @default 0
+             */
+            merge_calls?: number;
         };
         /**
          * IndexRequest
@@ -5742,7 +5749,7 @@ export interface components {
             last_run_at: string;
             /**
              * Advice
-             * @description Commands that create the indexes that it lacks, the most useful first.
+             * @description Commands that create the indexes and constraints that it lacks, the most useful first.
              */
             advice: string[];
             /** @description The plan of its latest run, without values. */

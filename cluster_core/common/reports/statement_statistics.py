@@ -30,7 +30,7 @@ class StatementSummary(msgspec.Struct, frozen=True, kw_only=True):
     errors: int
     last_run_at: str
     advice: list[str]
-    """Commands that create the indexes that it lacks, the most useful first."""
+    """Commands that create the indexes and constraints that it lacks, the most useful first."""
     plan: dict[str, Any] | None
     """The plan of its latest run, without values."""
 
@@ -47,6 +47,9 @@ class IndexAdvice(msgspec.Struct, frozen=True, kw_only=True):
     """Their share of the statements' time."""
     statements: int
     """The number of fingerprints that lack it."""
+    merge_calls: int = 0
+    """Above 0 for a uniqueness constraint: the calls that merged by a plain index instead. It saves
+    round trips, so `saved_rows` and `saved_ms` are 0."""
 
 
 class StatementStatistics(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster_core.common.cypher_names import backticked_if_needed
 
-__all__ = ["IndexCandidate", "ScanTally", "Usage"]
+__all__ = ["IndexCandidate", "MergeKey", "ScanTally", "Usage"]
 
 T = TypeVar("T")
 
@@ -45,6 +45,23 @@ class IndexCandidate(NamedTuple):
         return f"CREATE INDEX IF NOT EXISTS FOR {pattern} ON ({properties})"
 
 
+class MergeKey(NamedTuple):
+    """The label and the sorted properties by which ``MERGE`` identifies a node.
+
+    >>> MergeKey("Seat", ("number", "row")).command
+    'CREATE CONSTRAINT IF NOT EXISTS FOR (n:Seat) REQUIRE (n.number, n.row) IS UNIQUE'
+    """
+
+    label: str
+    properties: tuple[str, ...]
+
+    @property
+    def command(self) -> str:
+        label = backticked_if_needed(self.label)
+        key = ", ".join(f"n.{backticked_if_needed(name)}" for name in self.properties)
+        return f"CREATE CONSTRAINT IF NOT EXISTS FOR (n:{label}) REQUIRE ({key}) IS UNIQUE"
+
+
 @dataclass(slots=True)
 class ScanTally:
     """The stored entries that scans have examined, and the cost of the same work with an index."""
@@ -65,6 +82,7 @@ class Usage:
     """The time in which its own task has run. It has waited for the rest of its time."""
     plan = b""
     """The encoded plan of the current attempt, without values."""
+    merge_keys: tuple[MergeKey, ...] = ()
     has_read_cache = False
 
     def __init__(self, fingerprint: str, now_ms: int, steady_s: Callable[[], float]) -> None:

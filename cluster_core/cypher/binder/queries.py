@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Final, Literal
 
+from cluster_core.common.reports.statement_usage import CANDIDATES_MAX, MergeKey
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.calls import bind_call
 from cluster_core.cypher.binder.composition import (
@@ -348,6 +349,16 @@ def _let(clause: tree.Let, scope: Scope) -> bound_tree.Projection:
     return bound_tree.Projection(values)
 
 
+def _note_merge_key(create: bound_tree.Create, info: StatementInfo) -> None:
+    """Only a lone node with one label counts. Any other ``MERGE`` may create duplicates of a key
+    on purpose, which a constraint would refuse."""
+    match create.elements:
+        case [bound_tree.NewNode(_, [label], expressions.MapOf(names), [])] if names:
+            key = MergeKey(label, tuple(sorted(set(names))))
+            if key not in info.merge_keys and len(info.merge_keys) < CANDIDATES_MAX:
+                info.merge_keys += (key,)
+
+
 def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
     scope.info.writes += 1
     match clause:
@@ -356,6 +367,7 @@ def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
         case tree.Merge():
             scope.info.merges = True
             graph, create = bind_merge(clause.pattern, scope)
+            _note_merge_key(create, scope.info)
             on_create, on_match = (
                 _changes(clause.on_create, scope),
                 _changes(clause.on_match, scope),

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from typing import Final
 
+from cluster_core.common.reports.statement_usage import MergeKey
 from cluster_core.cypher.binder.bound_tree import Query
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.notifications import Mistake
@@ -49,6 +50,8 @@ class StatementInfo:
     has_updates: bool = False
     """True if not only procedures write."""
     merges: bool = False
+    merge_keys: tuple[MergeKey, ...] = ()
+    """The keys by which it merges nodes, for the index advice."""
     summarizes: bool = False
     """True if it aggregates, or has ``ORDER BY`` with ``LIMIT``, before its first write."""
     prefix_clauses: int = 0

@@ -43,12 +43,19 @@ def show(url: str, limit: int, *, as_json: bool) -> None:
         print(f"no statement that you may see has run in {_database()} since the start or a reset")
     for advice in report["advice"]:
         command = advice["command"]
-        print(f"\nan index on {printable(advice['index'])} would have saved", end=" ")
-        print(f"{advice['saved_rows']:,} reads and {advice['saved_ms']:,.0f} ms:")
+        print(f"\n{_benefit(advice)}:")
         usable = f"cypher {shlex.quote(command)}" if command.isprintable() else "statements --json"
         print(f"  {program()} {usable}")
     if report["unreachable"]:
         print(f"no response from {names(report['unreachable'])}", file=sys.stderr)
+
+
+def _benefit(advice: dict[str, Any]) -> str:
+    name = printable(advice["index"])
+    if calls := advice.get("merge_calls"):
+        return f"if {name} is unique, a constraint would have sped up MERGE in {calls:,} calls"
+    saved = f"{advice['saved_rows']:,} reads and {advice['saved_ms']:,.0f} ms"
+    return f"an index on {name} would have saved {saved}"
 
 
 def _print_statements(report: dict[str, Any]) -> None:

@@ -31,6 +31,8 @@ class StatementSummary(ResponseModel):
 class IndexAdvice(ResponseModel):
     """A missing index, and the work that it would have saved."""
 
+    merge_calls: int = 0
+
 
 @derived_from(reports.StatementStatistics)
 class StatementStatistics(ResponseModel):

@@ -10,12 +10,14 @@ export function MissingIndexes({ advice }: { advice: readonly IndexAdvice[] }) {
     <section class="advice" aria-label="Missing indexes">
       <h3>Missing indexes</h3>
       <ol>
-        {advice.map(({ command, index, saved_rows, saved_ms, statements }) => (
+        {advice.map(({ command, index, saved_rows, saved_ms, statements, merge_calls }) => (
           <li key={command}>
             <b>{index}</b>{" "}
             <span class="quiet">
-              would have saved {count(saved_rows, "row")} read and about {timeText(saved_ms)}, in{" "}
-              {count(statements, "statement")}
+              {merge_calls
+                ? `as a unique key would have sped up ${count(merge_calls, "call")} of MERGE`
+                : `would have saved ${count(saved_rows, "row")} read and about ${timeText(saved_ms)}`}
+              , in {count(statements, "statement")}
             </span>
             <Proposal command={command} />
           </li>

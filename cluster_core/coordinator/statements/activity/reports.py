@@ -22,7 +22,7 @@ from cluster_core.common.reports.statement_statistics import (
     StatementStatistics,
     StatementSummary,
 )
-from cluster_core.common.reports.statement_usage import IndexCandidate
+from cluster_core.common.reports.statement_usage import IndexCandidate, MergeKey
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
@@ -32,7 +32,13 @@ from cluster_core.coordinator.statements.activity.statistics import (
     Entry,
     Miss,
 )
-from cluster_core.graph.indexes.definitions import IndexState, has_rule, properties_of
+from cluster_core.graph.indexes.definitions import (
+    IndexState,
+    has_node_keys,
+    has_rule,
+    is_constraint,
+    properties_of,
+)
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
 
@@ -40,6 +46,8 @@ __all__ = ["StatementReports"]
 
 _SUMMARIES_PER_TURN: Final = 100
 _ADVICE_S_MAX: Final = 1.5
+_MERGE_CALLS_MIN: Final = 100
+"""A statement that has succeeded so often is worth a constraint for its ``MERGE``."""
 
 
 class _Selection(msgspec.Struct, array_like=True, frozen=True):
@@ -86,7 +94,8 @@ class StatementReports:
             statements=summaries,
             statement_count=len(ranked),
             total_ms=_ms(sum(table.total_s.get(database, 0) for table in tables)),
-            advice=_advice([entry for group in ranked for entry in group], indexes),
+            advice=_advice([entry for group in ranked for entry in group], indexes)
+            + _constraint_advice(ranked, indexes),
             unreachable=list(map(name_of, unreachable)),
         )
 
@@ -147,6 +156,7 @@ def _summary(group: Sequence[Entry], indexes: IndexTable) -> StatementSummary:
     """Merge the entries of one fingerprint."""
     calls, total_s = sum(entry.calls for entry in group), sum(entry.total_s for entry in group)
     planned = max(group, key=lambda entry: (bool(entry.plan), entry.last_run_ms))
+    missing = _advice(group, indexes) + _constraint_advice([group], indexes)
     return StatementSummary(
         statement=group[0].fingerprint,
         calls=calls,
@@ -159,7 +169,7 @@ def _summary(group: Sequence[Entry], indexes: IndexTable) -> StatementSummary:
         retries=sum(entry.retries for entry in group),
         errors=sum(entry.errors for entry in group),
         last_run_at=rfc3339(first_of_ms(max(entry.last_run_ms for entry in group))),
-        advice=[advice.command for advice in _advice(group, indexes)],
+        advice=[advice.command for advice in missing],
         plan=_decoded(planned.plan),
     )
 
@@ -202,7 +212,41 @@ def _advice(entries: Iterable[Entry], indexes: IndexTable) -> list[IndexAdvice]:
     return sorted(advice, key=lambda each: (-each.saved_rows, each.command))
 
 
-def _name_of(candidate: IndexCandidate) -> str:
+def _constraint_advice(groups: Iterable[Sequence[Entry]], indexes: IndexTable) -> list[IndexAdvice]:
+    """Rank the uniqueness constraints for frequent statements, given as their entries.
+
+    A miss in a plain index is read and validated in every partition, a unique key only in one.
+    """
+    calls_by_key: defaultdict[MergeKey, list[int]] = defaultdict(list)
+    for group in groups:
+        if (calls := sum(entry.calls - entry.errors for entry in group)) >= _MERGE_CALLS_MIN:
+            for key in {key for entry in group for key in entry.merge_keys}:
+                calls_by_key[key].append(calls)
+    advice = [
+        IndexAdvice(
+            command=key.command,
+            index=_name_of(key),
+            saved_rows=0,
+            saved_ms=0.0,
+            statements=len(counts),
+            merge_calls=sum(counts),
+        )
+        for key, counts in calls_by_key.items()
+        if _has_only_plain_index(key, indexes)
+    ]
+    return sorted(advice, key=lambda each: (-each.merge_calls, each.command))
+
+
+def _has_only_plain_index(key: MergeKey, indexes: IndexTable) -> bool:
+    declared = [
+        index for index in indexes.cache().on([key.label]) if index.state < IndexState.DROPPING
+    ]
+    if any(has_node_keys(index) and set(index.unique) <= set(key.properties) for index in declared):
+        return False
+    return any(not is_constraint(index) and index.property in key.properties for index in declared)
+
+
+def _name_of(candidate: IndexCandidate | MergeKey) -> str:
     first, *others = names = candidate.properties
     return f"{candidate.label}.({', '.join(names)})" if others else f"{candidate.label}.{first}"
 

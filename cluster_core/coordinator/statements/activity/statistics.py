@@ -15,13 +15,19 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.reports.statement_usage import CANDIDATES_MAX, IndexCandidate, Usage
+from cluster_core.common.reports.statement_usage import (
+    CANDIDATES_MAX,
+    IndexCandidate,
+    MergeKey,
+    Usage,
+)
 
 __all__ = ["BUCKETS_PER_DOUBLING", "Entry", "StatementTable"]
 
 BYTES_MAX: Final = 8 << 20
 _ENTRY_BYTES: Final = 2_000
 """An allowance for an entry with its histogram, without its text and its plan."""
+_NAME_BYTES: Final = 64
 _EVICTED_SHARE: Final = 8
 _DECAY: Final = 0.99
 """Each eviction ages the entries that stay, so that those of a past workload leave in the end."""
@@ -61,6 +67,7 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     plan: bytes = b""
     weight: float = 0.0
     """Like ``total_s``, with decay."""
+    merge_keys: tuple[MergeKey, ...] = ()
 
 
 @dataclass(slots=True)
@@ -106,6 +113,9 @@ class StatementTable:
         if usage.plan and usage.plan is not entry.plan:
             added_bytes += len(usage.plan) - len(entry.plan)
             entry.plan = usage.plan
+        if usage.merge_keys and not entry.merge_keys:
+            entry.merge_keys = usage.merge_keys
+            added_bytes += _size_of_keys(entry)
         if added_bytes:
             share.size_bytes += added_bytes
             self._size_bytes += added_bytes
@@ -143,7 +153,13 @@ class StatementTable:
 
 def _size_of(entry: Entry) -> int:
     text = entry.fingerprint
-    return _ENTRY_BYTES + len(text) * (1 if text.isascii() else 4) + len(entry.plan)
+    text_bytes = len(text) * (1 if text.isascii() else 4)
+    return _ENTRY_BYTES + text_bytes + len(entry.plan) + _size_of_keys(entry)
+
+
+def _size_of_keys(entry: Entry) -> int:
+    names = (name for key in entry.merge_keys for name in (key.label, *key.properties))
+    return sum(_NAME_BYTES + len(name) for name in names)
 
 
 def _note_scans(entry: Entry, usage: Usage, elapsed_s: float) -> None:

@@ -12,7 +12,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.reports.statement_usage import Usage
-from cluster_core.coordinator.statements.activity import statistics
+from cluster_core.coordinator.statements.activity import reports, statistics
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.errors import Terminated
@@ -295,6 +295,39 @@ async def test_an_index_is_advised_for_what_a_constraint_cannot_serve(
     after = (await summaries(titles))[before.statement]
     assert after.advice == []
     assert 10 * (after.rows_read - before.rows_read) < before.rows_read
+
+
+async def test_a_frequent_merge_on_a_plain_index_is_advised_a_constraint(titles, monkeypatch):
+    monkeypatch.setattr(reports, "_MERGE_CALLS_MIN", 3)
+    for text in (ON_TITLE, "CALL db.awaitIndexes()"):
+        await rows_of(titles, text)
+    for title in "abc":
+        assert await commands(titles) == []
+        await rows_of(titles, MERGE, title=title)
+    (advice,) = (await titles.statement_statistics()).advice
+    assert (advice.index, advice.merge_calls, advice.statements) == ("Title.title", 3, 1)
+    assert [each.advice for each in (await summaries(titles)).values() if each.advice] == [
+        ["CREATE CONSTRAINT IF NOT EXISTS FOR (n:Title) REQUIRE (n.title) IS UNIQUE"]
+    ]
+    assert (await titles.statement_statistics(client=user("bob"))).advice == []
+    await rows_of(titles, advice.command)
+    assert await commands(titles) == []
+
+
+async def test_other_merges_are_advised_no_constraint(cluster, monkeypatch):
+    monkeypatch.setattr(reports, "_MERGE_CALLS_MIN", 1)
+    for text in (
+        ON_TITLE,
+        "CREATE CONSTRAINT FOR (t:Title) REQUIRE t.id IS UNIQUE",
+        "MERGE (:Title {title: 'a', id: 1})",
+        "MERGE (:Title {year: 1})",
+        "MERGE (:Title:Film {title: 'a'})",
+        "MERGE (:Title {title: 'a'})-[:OF]->(:Studio)",
+        "MERGE (:Title)",
+        "EXPLAIN MERGE (:Title {title: 'a'})",
+    ):
+        await rows_of(cluster, text)
+        assert await commands(cluster) == [], text
 
 
 async def test_the_advice_quotes_its_names(titles):
