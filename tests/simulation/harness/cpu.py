@@ -11,12 +11,12 @@ for each other, which no measure of CPU time does.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import Context
 from functools import partial
-from time import thread_time
 from typing import Final
 
 from tests.simulation.harness.loop import Process, SimLoop
@@ -108,12 +108,29 @@ def shared_cores(world: World, *, cores: int, rivals: int, callback_s: float) ->
             world.loop.thaw(process)
 
 
+def _run_counting_calls(handle: asyncio.Handle) -> int:
+    calls, tracer = 0, sys.gettrace()
+
+    def count(frame: object, event: str, argument: object) -> None:
+        nonlocal calls
+        calls += 1
+
+    if not handle.cancelled():
+        sys.settrace(count)
+        try:
+            handle._run()
+        finally:
+            sys.settrace(tracer)
+    return calls
+
+
 class DedicatedCore:
     """Runs the callbacks of one process in order, each once its predecessor's time has passed."""
 
-    def __init__(self, loop: SimLoop, process: Process, callback_s: float | None) -> None:
+    def __init__(self, loop: SimLoop, process: Process, callback_s: float, call_s: float) -> None:
         self.busy_s = 0.0
-        self._loop, self._process, self._callback_s = loop, process, callback_s
+        self._loop, self._process = loop, process
+        self._callback_s, self._call_s = callback_s, call_s
         self._is_running = False
         self._backlog = process.frozen = _Backlog(self._wake)
 
@@ -126,23 +143,22 @@ class DedicatedCore:
         self._is_running = self._process.frozen is self._backlog and bool(self._backlog)
         if not self._is_running:
             return
-        began = thread_time()
-        if not (handle := self._backlog.pop(0)).cancelled():
-            handle._run()
-        cost_s = thread_time() - began if self._callback_s is None else self._callback_s
+        cost_s = self._callback_s + self._call_s * _run_counting_calls(self._backlog.pop(0))
         self.busy_s += cost_s
         self._loop.call_later(cost_s, self._run_next, context=Context())
 
 
 @contextmanager
-def dedicated_cores(world: World, *, callback_s: float | None) -> Iterator[list[DedicatedCore]]:
+def dedicated_cores(
+    world: World, *, callback_s: float, call_s: float = 0.0
+) -> Iterator[list[DedicatedCore]]:
     """Give each running server a core. None of them may be paused or reconnect meanwhile.
 
-    If ``callback_s`` is None, a callback takes its real CPU time, and no run repeats exactly.
+    A callback takes ``callback_s``, and ``call_s`` for each Python function that it calls.
     """
     processes = [node._running()[0] for node in world.nodes if node.alive]
     try:
-        yield [DedicatedCore(world.loop, process, callback_s) for process in processes]
+        yield [DedicatedCore(world.loop, process, callback_s, call_s) for process in processes]
     finally:
         for process in processes:
             world.loop.thaw(process)
