@@ -62,8 +62,9 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.runtime.cached.fragments import answer_of
 from cluster_core.cypher.runtime.cached.reconsideration import CacheIsBetter, Reconsideration
 from cluster_core.cypher.runtime.cached.store import CachedStore
-from cluster_core.cypher.runtime.context import ExecutionContext
-from cluster_core.cypher.runtime.pipeline import flow
+from cluster_core.cypher.runtime.compiled.tiering import CompiledRead
+from cluster_core.cypher.runtime.context import ExecutionContext, Rows
+from cluster_core.cypher.runtime.pipeline import Pipeline, flow
 from cluster_core.cypher.runtime.result import ResultBuffer
 from cluster_core.cypher.statements import Access, Program, Table, Traits
 from cluster_core.cypher.store import GraphStatistics, Store
@@ -220,6 +221,11 @@ async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
     if characters <= LONG_CHARACTERS:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)
+
+
+async def _as_batches(rows: Rows) -> AsyncGenerator[Rows, None]:
+    if rows:
+        yield rows
 
 
 class _QueryProgram:
@@ -529,14 +535,13 @@ class _QueryProgram:
         slots = list(self._query.columns.values())
         result = ResultBuffer(run, len(slots), may_be_cut=self.access == "read")
         gathered = None if run.view is None else run.view.gathered
+        shown = plan.pipeline
 
         def part(*, has_more: bool) -> Table:
             rows, size, memory = result.take()
             steps = None
             if run.profile is not None:
-                steps = explained(
-                    plan.pipeline, columns, run.profile, result.taken, gathered=gathered
-                )
+                steps = explained(shown, columns, run.profile, result.taken, gathered=gathered)
             return Table(
                 columns=columns,
                 rows=rows,
@@ -549,7 +554,8 @@ class _QueryProgram:
             )
 
         try:
-            async with aclosing(flow(plan.pipeline, run, [[None] * plan.width], slots)) as batches:
+            shown, batches = await self._started(plan, run, slots)
+            async with aclosing(batches):
                 async for batch in batches:
                     if stream:
                         left = batch
@@ -572,6 +578,20 @@ class _QueryProgram:
             result.take()  # the traceback of a refusal must not keep the rows
             run.close()
         yield last
+
+    async def _started(
+        self, plan: Plan, run: ExecutionContext, slots: list[int]
+    ) -> tuple[Pipeline, AsyncGenerator[Rows, None]]:
+        """Run the compiled plan, or else its operators. Return the plan to show, and the rows."""
+        if run.view is not None and not self._query.writes:
+            if (compiled := plan.compiled) is None:
+                compiled = plan.compiled = CompiledRead(plan.pipeline, slots, self.fingerprint)
+            if (rows := await compiled.rows(run)) is not None:
+                if (usage := run.store.usage) is not None and usage.fingerprint == self.fingerprint:
+                    compiled.outline = compiled.outline or outline_of(compiled.pipeline)
+                    usage.plan = compiled.outline
+                return compiled.pipeline, _as_batches(rows)
+        return plan.pipeline, flow(plan.pipeline, run, [[None] * plan.width], slots)
 
     def _require(self, parameters: Mapping[str, Datum]) -> None:
         for name, offset in self._info.parameters.items():

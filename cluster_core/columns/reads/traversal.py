@@ -207,6 +207,30 @@ class Traversal:
             kept = no_loop if kept is None else kept & no_loop
         return hops if kept is None or kept.all() else hops.take(kept.nonzero()[0])
 
+    def one_batch(
+        self, vertices: Array, entries_max: int, *, with_edges: bool, in_order: bool
+    ) -> Hops | None:
+        """Like :meth:`expand`. Return None if the lists have more than ``entries_max`` entries."""
+        self._view.reads.lists(self._asked, vertices)
+        found, room = [], entries_max
+        for lists in self._lists:
+            if len(vertices) == 1:
+                begin, end = lists.adjacency.span(vertices.item())
+                count = end - begin
+            else:
+                starts, counts = lists.adjacency.ranges(vertices)
+                count = sum(counts.tolist())
+            if (room := room - count) < 0:
+                return None
+            if not count:
+                continue
+            if len(vertices) == 1:
+                owners, places = np.zeros(count, np.int64), np.arange(begin, end)
+            else:
+                owners, places = spread(starts, counts)
+            found.append(self._hops(lists, vertices, owners, places, with_edges))
+        return _joined(found, in_order) if found else Hops(EMPTY, EMPTY, EMPTY)
+
     def few_hops(self, vertices: list[int]) -> list[tuple[int, int, int]] | None:
         """Like :meth:`expand`, as Python values. Return None for no vertices, or too much work."""
         if not 0 < len(vertices) <= FEW_VERTICES:

@@ -76,6 +76,17 @@ class ValueIndex:
     def replace_base(self, base: IndexPart) -> None:
         self.base, self._base_bytes = base, base.size_bytes
 
+    def rows_of(self, value: float | str) -> Array:
+        """Return the rows that are listed under the key of a number or a string."""
+        key = self.key_of(value) if isinstance(value, str) else float(value)
+        found = EMPTY
+        for part in (self.base, self.tail):
+            keys, rows = part.strings if isinstance(value, str) else part.numbers
+            if len(keys):
+                listed = rows[keys.searchsorted(key) : keys.searchsorted(key, "right")]
+                found = np.concatenate([found, listed]) if len(found) else listed
+        return found
+
     def last_row(self, value: object) -> int:
         """Return the last row that is listed under the key of a number or a string, or 0."""
         for part in (self.tail, self.base):

@@ -109,6 +109,8 @@ def _composed(
         cache(partial(_on_columns, expression, operands)),
         is_constant or (_has_kernel(expression) and all(part.has_kernels for part in plain)),
         is_constant,
+        expression,
+        operands,
     )
     return evaluators.Prepared(ahead, whole) if ahead else whole
 

@@ -44,6 +44,7 @@ from cluster_core.cypher.planner.sniffing import PlanVariants, Probe
 from cluster_core.cypher.planner.subplans import sharing_key, subplan_of, subplan_of_exists
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.fragments import Scatter
+from cluster_core.cypher.runtime.compiled.tiering import CompiledRead
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators import calls, rows, updates
@@ -81,6 +82,8 @@ class Plan:
     variants: PlanVariants[Plan] | None = None
     outline: bytes = b""
     """Its description in the statement statistics, which its first run adds."""
+    compiled: CompiledRead | None = None
+    """Set by its first run on the column cache."""
 
     @property
     def is_distributed(self) -> bool:

@@ -10,9 +10,9 @@ An evaluator is written either for rows or for vectors, and gets the other metho
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -22,6 +22,7 @@ from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
+from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.regex.matcher import SlowMatch
 from cluster_core.cypher.runtime import vectors
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
@@ -149,6 +150,9 @@ class Plain(Evaluator):
     has_kernels: bool = False
     is_constant: bool = False
     """It reads no slot, so a batch of vectors computes it once."""
+    expression: Expression | None = field(default=None, compare=False)
+    operands: Mapping[int, Evaluator] = field(default_factory=dict, compare=False)
+    """The evaluator of each part of ``expression``, by its ``id()``, for compiled reads."""
 
     @property
     def is_vectorized(self) -> bool:

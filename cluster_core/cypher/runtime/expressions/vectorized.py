@@ -185,6 +185,11 @@ class PropertyRead(Operation):
             name = self.name
             return typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
+        return await self.vector_of(run, subject, gathered)
+
+    async def vector_of(
+        self, run: ExecutionContext, subject: Entities, gathered: Gathered
+    ) -> Vector:
         if (typed := _typed(gathered)) is None:
             typed = await cached_lists(run, gathered)
         if typed is None and len(subject) >= arrow.ROWS_MIN:

@@ -1,0 +1,229 @@
+"""Tests of compiled reads: they answer as the operators do, and decline whatever else."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.columns.reads.read_log import ReadLog
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.execution.store import cache_access
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.compiled import reader, tiering
+from cluster_core.cypher.runtime.compiled.source import Source
+from tests.cluster_core.cypher.town import plan_of, resample, rows_of
+from tests.cluster_core.single_node import single_node
+from tests.seeds import SEED
+from tests.simulation.harness.forced_compilation import forced_compilation
+
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("patient_statements"),
+]
+
+BIG = 1 << 60
+KEYS = [0, 1, 2, 3, 4.5, "five", BIG, BIG + 1]
+MIXED = [None, 1, 1.0, True, -2.5, float("nan"), "a", "é" * 1_001, BIG]
+START = "MATCH (p:P {id: $id})"
+FRIENDS = f"{START}-[:K]-(f) RETURN f.id ORDER BY f.id LIMIT 20"
+
+
+async def connect(node, random):
+    """Add random relationships, with self-loops and parallel ones."""
+    for kind in "KL":
+        pairs = [[1, 1], [1, 2], [1, 2], *(random.choices(KEYS, k=2) for _ in range(10))]
+        await rows_of(
+            node,
+            f"""UNWIND range(0, size($pairs) - 1) AS i
+            MATCH (a {{id: $pairs[i][0]}}), (b {{id: $pairs[i][1]}})
+            CREATE (a)-[:{kind} {{w: i % 4}}]->(b)""",
+            pairs=pairs,
+        )
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def graph(patient_statements):
+    """A graph in the base of the cache, every kind of change in its tail, and a time between."""
+    random = Random(SEED)
+    async with single_node(ClusterConfig(partition_count=3)) as node:
+        people = [
+            {"id": key, "n": place % 3, "x": random.random(), "mixed": random.choice(MIXED)}
+            for place, key in enumerate([*KEYS, *range(100, 140)])
+        ]
+        await rows_of(
+            node,
+            "UNWIND $people AS own CREATE (p:P) SET p = own, p.list = [own.n], p.day = date()",
+            people=people,
+        )
+        await connect(node, random)
+        before = (await node.execute_cypher("MATCH (a)-->(b) RETURN max(b.n)")).timestamp
+        await connect(node, random)
+        for change in (
+            "MATCH ()-[r {w: 3}]->() DELETE r",
+            "MATCH ()-[r {w: 2}]->() SET r.w = null",
+            "MATCH (p {id: 0}) DETACH DELETE p",
+            "MATCH (p {id: 2}) SET p.id = 22, p.n = 7, p:Q",
+            "MATCH (p {id: 3}) REMOVE p:P",
+            "MATCH (p {id: 1}) CREATE (p)<-[:K]-(:P {id: 'five', n: 0})",
+        ):
+            await rows_of(node, change)
+        await resample(node)
+        yield node, before
+
+
+@pytest.fixture
+def node(graph):
+    return graph[0]
+
+
+@pytest.fixture
+def runs():
+    with forced_compilation() as runs:
+        yield runs
+
+
+async def outcome(node, statement, parameters, as_of):
+    try:
+        return repr((await node.execute_cypher(statement, parameters, as_of=as_of)).rows)
+    except CypherError as error:
+        return str(error), error.extra
+
+
+async def compare(node, statement, as_of=None, **parameters):
+    """Check the rows and their order, or the error, against the operators. Return them."""
+    found = await outcome(node, statement, parameters, as_of)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(tiering, "_is_plain", lambda _: False)
+        assert found == await outcome(node, statement, parameters, as_of), (SEED, parameters)
+    return found
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "RETURN p.n, p",
+        "-[r]-(f) RETURN r, type(r), r.w, f, f.mixed, f.list, f.day.year, f.absent",
+        "-[:K|L]-(f:P)-[:K]-(g) RETURN f.id, g.id",
+        "-[:K]->()-[:K]-()<-[:K]-(g) WHERE g <> p RETURN g.id",
+        "<-[r:K]-(f:P&!Q) WHERE r.w > 0 OR f.n IN [1, 2] RETURN f {.id, twice: 2 * f.n}, $id",
+        "-[:K]-(f)-[:L]-(g) RETURN f.id, g.id ORDER BY g.n DESC SKIP 1 LIMIT 4",
+        "-[r]-(f) RETURN f.id, r.w ORDER BY f.mixed DESC, r.w LIMIT 5",
+        "--(f) RETURN f.id ORDER BY f.mixed",
+        "--(f) RETURN f.id ORDER BY f LIMIT 0",
+        "-[r]-(f) RETURN f.id, r.w SKIP 2 LIMIT 3",
+        "--(f) WITH f ORDER BY f.x LIMIT 3 MATCH (f)-[:K]-(g) RETURN f.id, g.id",
+        "--(f) WITH f LIMIT 3 RETURN f.id LIMIT 2",
+        "--(f) RETURN DISTINCT f.mixed",
+        "--(f) RETURN DISTINCT f.n LIMIT 2",
+        "-[:K]-(f)-[:K]-(:P) RETURN f.id, count(*)",
+        "-[:K]-()-[:L]-(g) RETURN count(DISTINCT g), collect(DISTINCT g.n)",
+        "--(f) RETURN sum(f.x), avg(f.x), min(f.mixed), max(f.id), count(f.mixed), count(*)",
+        "-[r]-(f) WITH f, collect(r.w) AS all RETURN f.id, all ORDER BY size(all) DESC LIMIT 3",
+    ],
+)
+async def test_a_compiled_read_has_the_rows_of_the_operators_in_their_order(graph, runs, rest):
+    node, before = graph
+    keys = [*KEYS, 1.0, 22, "absent", float("nan")]
+    for as_of in (None, before):
+        for key in keys:
+            await compare(node, f"{START} {rest}", as_of, id=key)
+    assert runs.total() == 2 * len(keys)
+    assert runs["declined"] <= 5  # a page declines several candidates: of "five", and of BIG
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "--(f) RETURN 1 / (f.n - 1)",
+        "--(f)-->(g) WHERE f.n RETURN g",
+        "--(f) RETURN sum(f.id)",
+        "--(f) RETURN f.id ORDER BY f.id LIMIT -$id",
+    ],
+)
+async def test_an_error_is_that_of_the_operators(node, runs, rest):
+    assert isinstance(await compare(node, START + rest, id=1), tuple)
+    assert runs == {"declined": 1}
+
+
+@pytest.mark.parametrize("key", [None, True, [1], "x" * 1_001], ids=type)
+async def test_a_key_that_no_value_index_lists_is_declined(node, runs, key):
+    assert await compare(node, FRIENDS, id=key) == "[]"
+    assert runs == {"declined": 1}
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "-[:K*1..2]->(f) RETURN f.id",
+        " OPTIONAL MATCH (p)-->(f) RETURN f.id",
+        "-->(f) RETURN rand() < 2",
+        "-->(f) RETURN [item IN f.list | item + 1]",
+        "-->(f) SET f.n = f.n RETURN f.n",
+    ],
+)
+async def test_other_plans_are_not_compiled(node, runs, rest):
+    assert await rows_of(node, START + rest, id=1)
+    assert not runs
+
+
+class OtherView(GraphView):
+    pass
+
+
+def tracked_view(generation, timestamp, names, spend, log, gatherer):
+    return GraphView(generation, timestamp, names, spend, ReadLog(), gatherer)
+
+
+@pytest.mark.parametrize("view", [OtherView, tracked_view])
+async def test_a_compiled_plan_runs_only_on_the_plain_view(node, runs, view, monkeypatch):
+    rows = await rows_of(node, FRIENDS, id=1)
+    monkeypatch.setattr(cache_access, "GraphView", view)
+    assert await rows_of(node, FRIENDS, id=1) == rows
+    assert runs == {"compiled": 1}
+
+
+@pytest.mark.parametrize("bound", ["ROWS_MAX", "STEPS_MAX"])
+async def test_a_plan_that_is_often_too_large_is_rarely_tried(node, runs, bound):
+    statement = f"{START}--(f) RETURN f.n + 1"
+    expected = await node.execute_cypher(statement, {"id": 1})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reader, bound, 4)
+        patch.setattr(tiering, "BACK_OFF_RUNS", 20)
+        for _ in range(26):
+            result = await node.execute_cypher(statement, {"id": 1})
+            assert (result.rows, result.scanned) == (expected.rows, expected.scanned)
+    await rows_of(node, statement, id=1)
+    assert runs == {"compiled": 2, "declined": 6}
+
+
+async def test_the_text_of_a_statement_is_not_in_the_source(node, runs, monkeypatch):
+    sources, text = [], Source.text
+    monkeypatch.setattr(Source, "text", lambda *given: sources.append(text(*given)) or sources[-1])
+    statement = """MATCH (p:P {id: 1})-[:K|`secret'`]-(secret:!`secret"`)
+        RETURN coalesce(secret.`secret{0}`, 'secret\\n') + $secret AS `secret)` LIMIT 1"""
+    assert await rows_of(node, statement, secret="{}") == [["secret\n{}"]]
+    assert runs == {"compiled": 1}
+    assert "secret" not in sources[0]
+
+
+async def test_profile_and_the_statistics_show_that_a_frequent_read_is_compiled(node):
+    async def latest_plan():
+        listing = "CALL kotoba.statements() YIELD statement, plan WHERE statement = $text"
+        return repr(await rows_of(node, f"{listing} RETURN plan", text=statement))
+
+    statement = f"{START}-[:K]-(f:P) RETURN f.id AS frequent ORDER BY frequent"
+    await rows_of(node, statement, id=1)
+    ordinary = await plan_of(node, f"PROFILE {statement}", id=1)
+    assert "Compiled" not in await latest_plan()
+    for _ in range(tiering.WARM_UP_RUNS):
+        await rows_of(node, statement, id=1)
+    *steps, last = await plan_of(node, f"PROFILE {statement}", id=1)
+    assert (last.name, last.rows) == ("Compiled", ordinary[-1].rows)
+    assert [(step.name, step.details, step.rows, step.scanned) for step in steps] == [
+        (step.name, step.details, step.rows, step.scanned) for step in ordinary
+    ]
+    assert "Compiled" in await latest_plan()
