@@ -65,7 +65,7 @@ help:
 	@echo "  make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "  make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "Compare"
-	@echo "  make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded"
+	@echo "  make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded|compiled"
 	@echo "  make tck-all          run it in each of those modes"
 	@echo "  make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "  make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=2000"
@@ -218,7 +218,7 @@ else
 endif
 
 tck-all: $(READY)
-	@status=0; for cache in on off evicting reopened sharded; do $(MAKE) --no-print-directory tck CACHE=$$cache || status=1; done; exit $$status
+	@status=0; for cache in on off evicting reopened sharded compiled; do $(MAKE) --no-print-directory tck CACHE=$$cache || status=1; done; exit $$status
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'

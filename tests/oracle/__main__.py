@@ -26,6 +26,7 @@ def main(arguments: list[str] | None = None) -> int:
     option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
     option("--cache", type=Path, default=CACHE, help="folder of Neo4j's answers")
     option("--samples", type=int, default=2, help="statements shown for each kind of difference")
+    option("--compiled", action="store_true", help="compile reads from their first run")
     options = parser.parse_args(arguments)
 
     cases = []
@@ -38,7 +39,7 @@ def main(arguments: list[str] | None = None) -> int:
         parser.error("these options select no case")
     with closing(Recording(options.cache, options.neo4j)) as recording:
         record(cases, recording)
-        with kotoba_url() as url:
+        with kotoba_url(compiles=options.compiled) as url:
             report = Report(compare(cases, recording, url))
     print(f"compared: {_size(cases)}", *report.lines(options.samples), sep="\n")
     return 1 if report.unlisted else 0

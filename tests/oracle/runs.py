@@ -55,20 +55,33 @@ def _is_answered(outcome: Outcome | None) -> bool:
 
 
 @contextmanager
-def kotoba_server(commit: str | None = None, **options: object) -> Iterator[tuple[str, str]]:
+def kotoba_server(
+    commit: str | None = None, *, compiles: bool = False, **options: object
+) -> Iterator[tuple[str, str]]:
     """Run one server of a commit, or of the working tree. Yield its Bolt and HTTP URLs."""
     cluster = LocalCluster(1, options={"partition_count": 2, **options}, bolt_port=free_run(1))
     with closing(cluster):
         if commit is not None:
             start_from(extract(commit, cluster.folder / "source"), cluster)
+        if compiles:
+            _force_compilation(cluster.nodes["node1"].command)
         cluster.start()
         cluster.wait_settled(120)
         yield f"bolt://{cluster.nodes['node1'].bolt_address}", cluster.urls[0]
 
 
+def _force_compilation(command: list[str]) -> None:
+    command[command.index("kotoba_server")] = "tests.oracle.compiling_server"
+    command[:0] = ["env", f"PYTHONPATH={Path(__file__).parents[2]}"]
+
+
 @contextmanager
-def kotoba_url() -> Iterator[str]:
-    with kotoba_server() as (bolt_url, _):
+def kotoba_url(*, compiles: bool = False) -> Iterator[str]:
+    with kotoba_server(compiles=compiles) as (bolt_url, _):
+        if compiles:
+            with connected(bolt_url) as database:
+                database.rows("MATCH (n {id: 0}) RETURN n")
+                assert "Compiled" in repr(database.rows("CALL kotoba.statements() YIELD plan"))
         yield bolt_url
 
 

@@ -32,6 +32,7 @@ from cluster_core.search.workers import SearchRuntime
 from tests.garbage import collect_rarely
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.eager_cache import ANY_SAVING, shrink_files
+from tests.simulation.harness.forced_compilation import forced_compilation
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.loop import SimLoop
 from tests.simulation.harness.world import TENANT, World
@@ -47,6 +48,7 @@ CACHE_BYTES: Final = {
     "evicting": 300,  # a few rows
     "reopened": 1 << 30,
     "sharded": 1 << 30,
+    "compiled": 1 << 30,
 }
 ON_A_NAMED_DATABASE: Final = ("off", "reopened")
 """These modes cover both the store and the cache of a database other than ``neo4j``."""
@@ -149,6 +151,12 @@ def main(arguments: list[str]) -> int:
             with forced_sharding():
                 work = _sharded_failures(asked.folder, scenarios, config, is_whole=not asked.only)
                 failures = runner.run(work)
+        elif asked.cache == "compiled":
+            with forced_compilation() as runs:
+                work = _failures(asked.folder, scenarios, config, DATABASE, reopens=False)
+                failures = runner.run(work)
+            print(f"{runs['compiled']} compiled runs, {runs['declined']} declined")
+            assert asked.only or runs["compiled"], "no statement was compiled"
         else:
             reopens = asked.cache == "reopened"
             database = TENANT if asked.cache in ON_A_NAMED_DATABASE else DATABASE

@@ -34,6 +34,7 @@ from tests.cluster_core.cypher.brute_force import (
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 from tests.simulation.harness.eager_cache import shrink_files
+from tests.simulation.harness.forced_compilation import forced_compilation
 
 SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "3"))
 NODES = 9
@@ -157,3 +158,15 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         await compare_statements(node, random, seed % 2)
         hits = (await node.measure()).columns.hits
         assert hits > 70 if is_cached else hits == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(SEEDS))
+async def test_compiled_statements_agree_with_brute_force(seed, monkeypatch):
+    if seed % 3 == 2:
+        shorten_batches(monkeypatch)
+        monkeypatch.setattr(builder, "_batch_rows", lambda _: 100)
+    with forced_compilation() as runs:
+        async with single_node(ClusterConfig(partition_count=3)) as node:
+            await compare_statements(node, Random(f"{seed} compiled"), seed % 2)
+    assert runs["compiled"] >= 5, runs
