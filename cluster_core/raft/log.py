@@ -84,7 +84,6 @@ class RaftLog:
     """
 
     __slots__ = (
-        "_before_bytes",
         "_before_term",
         "_cache_bytes_max",
         "_first",
@@ -121,12 +120,11 @@ class RaftLog:
         """Index of the first entry of the window, or where it will be."""
         self._before_term = self.last_term
         """Term of the entry before the window, the most frequently needed ``prev_term``."""
-        self._sums: list[int] = []
-        """Prefix sums of :func:`entry_bytes` over the window. Only differences matter: the size of
-        a range is one subtraction, and a split by bytes is one bisection.
+        self._sums = [0]
+        """Prefix sums of :func:`entry_bytes` before each entry of the window, and after the last.
+        Only differences matter: the size of a range is one subtraction, and a split by bytes is one
+        bisection.
         """
-        self._before_bytes = 0
-        """The sum before the window."""
         self._handed = last
         """Entries up to here were handed out to be written."""
         self._handed_committed = applied
@@ -185,7 +183,7 @@ class RaftLog:
         start, end = low - self._first, high - self._first
         if end == start + 1:
             return (self._window[start],)
-        fitting = bisect_right(self._sums, self._sum_before(low) + bytes_max, start, end)
+        fitting = bisect_right(self._sums, self._sums[start] + bytes_max, start, end + 1) - 1
         return tuple(self._window[start : max(start + 1, fitting)])
 
     def size_of(self, entries: tuple[Entry, ...]) -> int:
@@ -193,16 +191,13 @@ class RaftLog:
         low = entries[0].index
         if low < self._first:
             return sum(map(entry_bytes, entries))
-        return self._sums[low + len(entries) - 1 - self._first] - self._sum_before(low)
+        start = low - self._first
+        return self._sums[start + len(entries)] - self._sums[start]
 
     def bytes_from(self, low: int) -> int:
         """The size of all entries from ``low`` on, which must be in the window."""
         assert low >= self._first
-        return self._sum_before(self.last_index + 1) - self._sum_before(low)
-
-    def _sum_before(self, index: int) -> int:
-        place = index - self._first
-        return self._sums[place - 1] if place else self._before_bytes
+        return self._sums[-1] - self._sums[low - self._first]
 
     def unapplied(self) -> Iterator[tuple[Entry, ...]]:
         """Yield all unapplied entries, in batches."""
@@ -219,7 +214,7 @@ class RaftLog:
         assert entry.index == self.last_index + 1
         assert entry.term >= self.last_term
         self._window.append(entry)
-        self._sums.append(self._sum_before(entry.index) + entry_bytes(entry))
+        self._sums.append(self._sums[-1] + entry_bytes(entry))
         self.last_index = entry.index
         self.last_term = entry.term
 
@@ -239,7 +234,7 @@ class RaftLog:
             assert entries[0].index == self.last_index + 1
             assert entries[-1].index == self.last_index + len(entries)
             assert entries[-1].term >= entries[0].term >= self.last_term
-            sums = accumulate(map(entry_bytes, entries), initial=self._sum_before(entries[0].index))
+            sums = accumulate(map(entry_bytes, entries), initial=self._sums[-1])
             next(sums)
             self._sums += sums
             self._window += entries
@@ -260,10 +255,10 @@ class RaftLog:
         last_term = self.term(index - 1)
         if index >= self._first:
             del self._window[index - self._first :]
-            del self._sums[index - self._first :]
+            del self._sums[index - self._first + 1 :]
         else:
             self._window.clear()
-            self._sums.clear()
+            self._sums = [0]
             self._first = index
             self._before_term = last_term
         self.last_index = index - 1
@@ -361,7 +356,7 @@ class RaftLog:
         assert not self.has_unwritten, "handed out before the snapshot was taken in"
         assert not self.has_unapplied, "handed out before the snapshot was taken in"
         self._window.clear()
-        self._sums.clear()
+        self._sums = [0]
         self._first = index + 1
         self._before_term = term
         self.first_index = index + 1
@@ -377,15 +372,13 @@ class RaftLog:
 
         It shrinks to half of its bound, so that the list is rarely shifted.
         """
-        held = self._sums[-1] - self._before_bytes if self._sums else 0
-        if held <= self._cache_bytes_max:
+        if self._sums[-1] - self._sums[0] <= self._cache_bytes_max:
             return
         unneeded = min(self.persisted, self.applied) + 1 - self._first
-        surplus = self._before_bytes + held - self._cache_bytes_max // 2
-        dropped = min(unneeded, bisect_right(self._sums, surplus))
+        surplus = self._sums[-1] - self._cache_bytes_max // 2
+        dropped = min(unneeded, bisect_right(self._sums, surplus) - 1)
         if dropped > 0:
             self._before_term = self._window[dropped - 1].term
-            self._before_bytes = self._sums[dropped - 1]
             self._first += dropped
             del self._window[:dropped]
             del self._sums[:dropped]
