@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from cluster_core.common.ports import Engine
@@ -23,6 +24,8 @@ class AppliedCatalogs:
         """The index changes that a database's cache has yet to read. The cache adds its entry."""
         self.changed: Final[set[int]] = set()
         """The databases with changes that upkeep has yet to look at."""
+        self.on_index_change: Callable[[int, int], None] = lambda _database, _index: None
+        """Set by upkeep. The change is readable from the next turn on."""
 
     def mode(self, database: int) -> Mode:
         mode = self._modes.get(database)
@@ -45,6 +48,9 @@ class AppliedCatalogs:
     def _note_key(self, key: bytes) -> int:
         database, rest = keys.split_catalog(key)
         self.changed.add(database)
-        if rest.startswith(keys.INDEX) and database in self.changed_indexes:
-            self.changed_indexes[database].add(int.from_bytes(rest[1:], "big"))
+        if rest.startswith(keys.INDEX):
+            index = int.from_bytes(rest[1:], "big")
+            self.on_index_change(database, index)
+            if database in self.changed_indexes:
+                self.changed_indexes[database].add(index)
         return database

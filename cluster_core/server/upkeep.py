@@ -12,6 +12,8 @@ column cache   has a replica of a large graph, holds a cache, or keeps the datab
 edge repair    has a replica that has not been repaired since a quorum-loss recovery
 =============  ==============================================================================
 
+A change of an index wakes the loop at once, since a client may be waiting for it.
+
 Each task must survive a crash at any point, so it may be cancelled as soon as its work is done.
 """
 
@@ -73,13 +75,21 @@ class DatabaseUpkeep:
         self._complete: dict[GroupId, tuple[int, int, int]] = {}
         """The database, turn and term in which each leader was found to have all ready indexes."""
         self._watch = server.host.watch()
+        self._changed_indexes: dict[int, set[int]] = {}
+        """By database, the indexes whose changes have woken the loop."""
+        self._wakeup = asyncio.Event()
 
     async def run(self) -> None:
         """Look after the databases, until cancelled."""
         looks, now = Ticker(LOOK_EVERY_S), asyncio.get_running_loop().time
-        full_look_at = 0.0
+        look_at = full_look_at = 0.0
         while True:
-            await looks.next()
+            await looks.next_or(self._wakeup)
+            if self._changed_indexes:
+                self._dispatch_index_changes()
+                if now() < look_at:
+                    continue
+            look_at = now() + LOOK_EVERY_S
             changed = self._take_changes()
             if self._meta.replica is not None and now() >= full_look_at:
                 full_look_at = now() + FULL_LOOK_EVERY_S
@@ -89,6 +99,20 @@ class DatabaseUpkeep:
                 self._look(database)
                 await time_slice.spend(1)
 
+    def _on_index_change(self, database: int, index: int) -> None:
+        self._changed_indexes.setdefault(database, set()).add(index)
+        self._wakeup.set()
+
+    def _dispatch_index_changes(self) -> None:
+        """Start or wake the tasks. Only the first change of a burst pays for a new summary."""
+        changes, self._changed_indexes = self._changed_indexes, {}
+        for database, indexes in changes.items():
+            if database not in self.changing:
+                self._summaries.pop(database, None)
+                self._look(database)
+            if opened := self._databases.opened.get(database):
+                opened.indexes.note_applied(sorted(indexes))
+
     def _take_changes(self) -> set[int]:
         replica = self._meta.replica
         if replica is None:
@@ -96,6 +120,7 @@ class DatabaseUpkeep:
         if replica is not self._source:  # a snapshot replaces the replica
             self._source = replica
             self._complete.clear()
+            replica.catalogs.on_index_change = self._on_index_change
             replica.catalogs.changed.update(self._summaries)
         changed = set(replica.catalogs.changed)
         replica.catalogs.changed.clear()

@@ -65,7 +65,7 @@ __all__ = ["IndexBackfill"]
 log = logging.getLogger("kotoba.indexes")
 
 LOOK_EVERY_S: Final = 0.1
-"""Polling interval of the catalog. A poll does nothing unless it or a leadership has changed."""
+"""Polling interval for new leaderships, retries and plain indexes. A constraint needs no poll."""
 
 GATHER_LOOKS_MAX: Final = 20
 """The most polls for which a start is put off while further indexes keep being declared."""
@@ -98,23 +98,45 @@ class IndexBackfill:
         self._partitions: dict[GroupId, PartitionIndexes] = {}
         self._last_id = 0
         self._started = asyncio.Event()
+        self._constraint_due = asyncio.Event()
         table.progress.scanned_here = self._scanned
         table.progress.violations_here = self._violations
 
     async def run_starts(self) -> None:
         """Start the catalog's new indexes and lift its dropped constraints, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
-        while True:
-            await self._gather(looks)
-            await self._lift_all()
-            catalog = self._table.cache()
-            behind = [
-                one for one in self._building() if catalog.changing or not one.has_compared(catalog)
-            ]
-            if behind:
-                await self._begin_all(behind)
-                self._started.set()
-            await looks.next()
+        with (
+            self._table.constraint_changes.subscribe(self._on_constraint_change),
+            self._table.progress.announcements.subscribe(self._on_announcement),
+        ):
+            while True:
+                await self._gather(looks)
+                await self._lift_all()
+                if behind := self._behind():
+                    await self._begin_all(behind)
+                    self._started.set()
+                await looks.next_or(self._constraint_due)
+
+    def _on_constraint_change(self, constraint: IndexDefinition) -> None:
+        if constraint.state is not IndexState.READY:
+            self._constraint_due.set()
+
+    def _on_announcement(self) -> None:
+        if any(map(has_node_keys, self._dropped())):  # the last partition may have retired it
+            self._constraint_due.set()
+
+    def _behind(self) -> list[PartitionIndexes]:
+        catalog = self._table.cache()
+        return [
+            led for led in self._building() if catalog.changing or not led.has_compared(catalog)
+        ]
+
+    def _announce(self) -> None:
+        """Announce once for all partitions, if any has taken a step."""
+        if moved := [led for led in self._partitions.values() if led.has_news]:
+            for partition in moved:
+                partition.has_news = False
+            self._table.progress.announce()
 
     async def _gather(self, looks: Ticker) -> None:
         """Wait out a burst of declarations, so that they share one command in each partition.
@@ -126,10 +148,11 @@ class IndexBackfill:
             self._last_id = max((one.id for one in new), default=self._last_id)
             if not new or any(map(is_constraint, new)):
                 return
-            await looks.next()
+            await looks.next_or(self._constraint_due)
 
     async def _begin_all(self, partitions: list[PartitionIndexes]) -> None:
         await _each(partitions, lambda one: one.begin(self._table.cache()), STARTING_MAX)
+        self._announce()
 
     async def run(self) -> None:
         """Backfill the started indexes and clear the dropped ones, until cancelled."""
@@ -141,6 +164,7 @@ class IndexBackfill:
                 definition = self._table.cache().by_id.get(index)
                 if definition is not None and definition.state < IndexState.DROPPING:
                     await self._backfill(definition)
+                    self._announce()
             await looks.next_or(self._started)
 
     def _dropped(self) -> list[IndexDefinition]:
@@ -156,16 +180,19 @@ class IndexBackfill:
         unique = list(filter(has_node_keys, enforced))
         if unique and self._router.cluster_version() >= TWO_STEP_DROPS:
             await _each(partitions, lambda one: one.retire(unique), STARTING_MAX)
+            self._announce()
             ids = sorted(one.id for one in unique)
             in_use = set(ids) - await self._table.progress.retired(ids[:ASKED_MAX])
         if unused := [one for one in enforced if one.id not in in_use]:
             await _each(partitions, lambda one: one.lift(unused), STARTING_MAX)
+            self._announce()
             self._started.set()
 
     async def _drop_all(self) -> None:
         if dropped := self._dropped():
             by_range = self._router.cluster_version() >= RANGE_DROPS
             await _each(self._led(), lambda one: one.drop(dropped, by_range=by_range), GROUPS_MAX)
+            self._announce()
 
     async def _backfill(self, definition: IndexDefinition) -> None:
         partitions = [one for one in self._building() if definition.id in one.cursors]

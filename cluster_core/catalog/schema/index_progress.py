@@ -2,6 +2,9 @@
 
 Applied state is permanent, so the report of any replica counts, even that of a deposed leader.
 Requests name the indexes that they ask about. An empty request, from an older server, means all.
+
+A server *announces* that its partitions have taken a step, so that those who wait ask at once. An
+announcement is only a hint: it may be lost, and 0.6.0 neither sends nor knows it. Polls remain.
 """
 
 from __future__ import annotations
@@ -16,7 +19,8 @@ import msgspec
 from cluster_core.catalog.schema.duplicates import Duplicate, stored_duplicates
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.reports.status import IndexStatus
-from cluster_core.common.scheduling.deadlines import left_ms, within
+from cluster_core.common.scheduling.deadlines import Ticker, left_ms, within
+from cluster_core.common.scheduling.listeners import Listeners
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.versioning.versions import MANY_INDEXES
@@ -70,6 +74,7 @@ _RETIRED: Final = Method("index.retired", list[_IndexId], list[tuple[int, GroupI
 _SCANNED: Final = Method("index.scanned", EMPTY, Scanned)
 _DUPLICATES: Final = Method("index.twins", EMPTY, list[tuple[int, Duplicate]])
 _VIOLATIONS: Final = Method("index.violations", EMPTY, Violations)
+_ANNOUNCE: Final = Method("index.announce", EMPTY, EMPTY)
 
 
 class IndexProgress:
@@ -79,6 +84,7 @@ class IndexProgress:
         self.scanned_here: Callable[[], Scanned] = list
         """Set by this server's backfill, like ``violations_here``."""
         self.violations_here: Callable[[], Violations] = list
+        self.announcements: Final = Listeners[[]]()
         self._router = router
         self._engine = engine
         self._partitions = router.partitions
@@ -88,6 +94,13 @@ class IndexProgress:
         router.rpc.serve(_SCANNED, self._serve_scanned)
         router.rpc.serve(_DUPLICATES, self._serve_duplicates)
         router.rpc.serve(_VIOLATIONS, self._serve_violations)
+        router.rpc.serve(_ANNOUNCE, self._serve_announcement)
+
+    def announce(self) -> None:
+        """Tell all servers that an index has changed its state in partitions led here."""
+        self.announcements.notify()
+        for peer in sorted(self._router.rpc.peers):
+            self._router.rpc.notify(peer, _ANNOUNCE, None)
 
     async def statuses(self, definitions: Sequence[IndexDefinition]) -> list[IndexStatus]:
         """Return the status of each index. Indexes are built oldest first, so only the oldest
@@ -190,10 +203,11 @@ class IndexProgress:
     async def await_lifted(self, index: int, deadline: float) -> None:
         """Wait until no partition enforces a dropped constraint, unless one is slow or down."""
         lifted: set[GroupId] = set()
-        with suppress(TimeoutError):
+        polls, wakeup = Ticker(LIFT_POLL_S), asyncio.Event()
+        with suppress(TimeoutError), self.announcements.subscribe(wakeup.set):
             async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
                 while len(lifted) < self._partitions.count:
-                    await asyncio.sleep(LIFT_POLL_S)
+                    await polls.next_or(wakeup)
                     lifted.update(
                         group
                         for answer in await self._ask_all(_STATES, [index])
@@ -203,10 +217,11 @@ class IndexProgress:
 
     async def await_forgotten(self, index: int, deadline: float) -> None:
         """Wait until every server's catalog has dropped an index, unless one is slow or down."""
-        with suppress(TimeoutError):
+        polls, wakeup = Ticker(LIFT_POLL_S), asyncio.Event()
+        with suppress(TimeoutError), self.announcements.subscribe(wakeup.set):
             async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
-                while [ids for ids in await self._ask_all(_DECLARED, [index]) if ids]:  # noqa: ASYNC110
-                    await asyncio.sleep(LIFT_POLL_S)
+                while [ids for ids in await self._ask_all(_DECLARED, [index]) if ids]:
+                    await polls.next_or(wakeup)
 
     async def _done(
         self, changing: Sequence[IndexDefinition]
@@ -234,6 +249,9 @@ class IndexProgress:
         rpc = self._router.rpc
         servers = [rpc.node_id, *sorted(rpc.peers)]
         return await rpc.call_each(servers, method, request, within(ASK_TIMEOUT_S))
+
+    async def _serve_announcement(self, peer: NodeId, request: None) -> None:
+        self.announcements.notify()
 
     async def _serve_states(self, peer: NodeId, ids: list[int] | None) -> _States:
         time_slice = TimeSlice(_READS_PER_TURN)

@@ -2,8 +2,8 @@
 
 Creating and dropping an index are commands in the meta group's log. Every server has a replica of
 that group, so the catalog is local everywhere. Each partition builds or clears its own part
-(``index_backfill.py``). The meta leader polls their progress and advances a definition once all
-have finished: BUILDING becomes READY, and a DROPPING definition is deleted.
+(``index_backfill.py``). The meta leader collects their progress and advances a definition once
+all have finished: BUILDING becomes READY, and a DROPPING definition is deleted.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.reports.status import IndexStatus
 from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.listeners import Listeners
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
 from cluster_core.common.versioning.versions import (
     BULK_KEY_CLAIMS,
@@ -74,7 +75,7 @@ OLD_INDEXES_MAX: Final = 64
 """The limit while older servers, whose work grows with every index, may be members."""
 
 ADVANCE_EVERY_S: Final = 0.1
-"""Interval between progress polls. None are sent while no index is changing."""
+"""Interval between progress polls while an index is changing, in case an announcement is lost."""
 
 APPLIED_POLL_S: Final = 0.005
 
@@ -163,6 +164,8 @@ class IndexTable:
         self._config = config
         self._engine = engine
         self.progress = IndexProgress(router, engine)
+        self.constraint_changes: Final = Listeners[[IndexDefinition]]()
+        """Notified when a constraint is declared, ready or dropped in the local catalog."""
         self._cache = IndexCache()
         self._cached: Replica | None = None
         self._changed: set[int] = set()
@@ -189,6 +192,12 @@ class IndexTable:
                     self._cache.remove(index)
             self._changed.clear()
         return self._cache
+
+    def note_applied(self, ids: Iterable[int]) -> None:
+        """Notify the listeners that the local meta replica has changed these indexes."""
+        for definition in map(self.cache().by_id.get, ids):
+            if definition is not None and is_constraint(definition):
+                self.constraint_changes.notify(definition)
 
     @property
     def has_replica(self) -> bool:
@@ -410,13 +419,14 @@ class IndexTable:
 
     async def run(self) -> None:
         """Advance the definitions while this server leads the meta group, until cancelled."""
-        looks = Ticker(ADVANCE_EVERY_S)
-        while True:
-            try:
-                await self._advance()
-            except KotobaError as error:
-                log.debug("advancing the indexes failed and will be retried: %s", error.detail)
-            await looks.next()
+        looks, wakeup = Ticker(ADVANCE_EVERY_S), asyncio.Event()
+        with self.progress.announcements.subscribe(wakeup.set):
+            while True:
+                try:
+                    await self._advance()
+                except KotobaError as error:
+                    log.debug("advancing the indexes failed and will be retried: %s", error.detail)
+                await looks.next_or(wakeup)
 
     async def _advance(self) -> None:
         """Poll the partitions and advance finished indexes."""

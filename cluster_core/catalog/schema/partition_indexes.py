@@ -123,6 +123,8 @@ class PartitionIndexes:
         self.evaluation: Evaluation = replica.evaluation
         self.cursors: dict[int, Cursor] = {}
         """The indexes that may be backfilled: all intents from before BUILDING are resolved."""
+        self.has_news = False
+        """True if an index has changed its state since the last announcement."""
         self._engine = engine
         self._clock = clock
         self._timeout_s = timeout_s
@@ -201,6 +203,7 @@ class PartitionIndexes:
         for one in behind:
             self.cursors.pop(one.id, None)
         await self._propose(draft)
+        self.has_news |= state is not IndexState.BUILDING  # no server waits for that
 
     async def _wait_for_earlier(self, definitions: Sequence[IndexDefinition]) -> None:
         """Wait until no intent is left that was evaluated before these indexes last changed state.
@@ -355,6 +358,7 @@ class PartitionIndexes:
         )
         draft.define(*(dropping(one, still_enforced=one.id in keep) for one in constraints))
         await self._propose(draft)
+        self.has_news = True
 
     async def drop(self, definitions: Sequence[IndexDefinition], *, by_range: bool) -> None:
         """Stop maintaining these indexes, and delete their entries.

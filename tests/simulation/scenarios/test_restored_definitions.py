@@ -8,6 +8,7 @@ import shlex
 import pytest
 
 from cluster_core.catalog import journal
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP
@@ -19,7 +20,7 @@ from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.databases import ONE_PARTITION
 from tests.simulation.schedules.definitions import change_definitions_between_backups, moment
 from tests.simulation.schedules.restoring import backed_up
-from tests.simulation.schedules.steps import leading
+from tests.simulation.schedules.steps import held, leading
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -180,8 +181,9 @@ def test_a_constraint_that_was_being_built_is_left_to_the_operator():
     async def scenario(world):
         site = await Site(world).start()
         await site.back_up()
-        await world.nodes[0].ask(lambda it: it.declare_index("Person", "email", unique=True))
-        at = await moment(site)
+        with held(PartitionIndexes, "begin"):
+            await world.nodes[0].ask(lambda it: it.declare_index("Person", "email", unique=True))
+            at = await moment(site)
         await execute(site, ["CALL db.awaitIndexes()"])
         expected = await execute(site, SCHEMA)
         await site.back_up()

@@ -15,7 +15,7 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.cypher.statements import CypherResult
-from cluster_core.errors import AlreadyExists, Conflict
+from cluster_core.errors import AlreadyExists, Conflict, OutcomeUnknown
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import (
     BatchOperation,
@@ -218,6 +218,10 @@ async def _try_to_create(stage: _Stage, email: str) -> Timestamp | None:
     try:
         return (await transact(stage.node, UpdateNode(stage.y, {"m": 1}), create)).timestamp
     except (AlreadyExists, Conflict):  # Conflict once the key's partition has retired it
+        return None
+    except OutcomeUnknown:  # the conflict is retried until the deadline, so its answer may be late
+        people = await _cypher(stage.node, "MATCH (p:Person) RETURN count(p)")
+        assert people.rows == [[1]], "a write without an answer has bypassed the constraint"
         return None
 
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.scheduling.deadlines import left_ms
+from cluster_core.common.scheduling.deadlines import Ticker, left_ms
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -31,6 +31,7 @@ NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
 _INDEXES_PER_TURN: Final = 1_000
 POLL_INTERVAL_S: Final = 0.05
+"""A wait for a constraint polls for its progress and violations. The end of the build wakes it."""
 POLL_INTERVAL_S_MAX: Final = 0.2
 POLL_BACKOFF: Final = 1.2
 """The polls of a long build become rarer, because each reads in every partition."""
@@ -86,7 +87,8 @@ class Schema:
             )
             violation = None
             if is_constraint(declared):
-                violation = await self._await_build(declared, deadline, activity)
+                with self._end_of_build(declared) as ended:
+                    violation = await self._await_build(declared, ended, deadline, activity)
             elif is_new and declared.search is not None:
                 await self._await_small_build(declared, deadline)
         finally:
@@ -102,8 +104,20 @@ class Schema:
             raise _creation_failed(violation)
         return None if is_new else Index.of(declared)
 
+    @contextmanager
+    def _end_of_build(self, declared: IndexDefinition) -> Iterator[asyncio.Event]:
+        """Yield an event that is set when a constraint becomes ready here, or is dropped."""
+        ended = asyncio.Event()
+
+        def on_change(constraint: IndexDefinition) -> None:
+            if constraint.id == declared.id and constraint.state is not IndexState.BUILDING:
+                ended.set()
+
+        with self._table.constraint_changes.subscribe(on_change):
+            yield ended
+
     async def _await_build(
-        self, declared: IndexDefinition, deadline: float, activity: Activity
+        self, declared: IndexDefinition, ended: asyncio.Event, deadline: float, activity: Activity
     ) -> str | None:
         """Wait until a constraint is ready or ``activity`` is terminated, or describe the data
         that violates it. Raises SchemaError if it is dropped.
@@ -127,7 +141,7 @@ class Schema:
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
-            await asyncio.sleep(pause_s)
+            await Ticker(pause_s).next_or(ended)
             pause_s = min(pause_s * POLL_BACKOFF, POLL_INTERVAL_S_MAX)
             with _after_declaring():
                 current = await self._table.current(declared, deadline)

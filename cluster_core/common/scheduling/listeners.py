@@ -1,0 +1,37 @@
+"""Listeners: callbacks that are registered for the duration of a wait."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Generic, ParamSpec
+
+__all__ = ["Listeners"]
+
+P = ParamSpec("P")
+
+
+class Listeners(Generic[P]):
+    """The listeners for one kind of event. Subscribe before testing a condition, to miss none.
+
+    >>> listeners = Listeners()
+    >>> with listeners.subscribe(print):
+    ...     listeners.notify("heard")
+    heard
+    >>> listeners.notify("unheard")
+    """
+
+    def __init__(self) -> None:
+        self._callbacks: list[Callable[P, None]] = []
+
+    @contextmanager
+    def subscribe(self, callback: Callable[P, None]) -> Iterator[None]:
+        self._callbacks.append(callback)
+        try:
+            yield
+        finally:
+            self._callbacks.remove(callback)
+
+    def notify(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        for callback in self._callbacks:
+            callback(*args, **kwargs)
