@@ -127,9 +127,10 @@ async def _start(world: World, plan: Plan) -> None:
 
 async def _saturate(world: World, plan: Plan, workload: Sequence[Transaction]) -> Throughput:
     clients = _Clients(workload, plan.accounts)
-    for server in world.nodes:  # plans, and the cache for hops, are built while that takes no time
+    warm_up = _Clients([_HOPS, *workload], plan.accounts)  # only hops build a column cache
+    for server in world.nodes:
         for _ in range(20):
-            await server.ask(clients.transact)
+            await server.ask(warm_up.transact)
     await asyncio.sleep(_SETTLE_S)
     with dedicated_cores(world, callback_s=CALLBACK_S, call_s=CALL_S) as cores:
         running = asyncio.gather(*map(clients.run, world.nodes * plan.clients))
