@@ -36,6 +36,7 @@ from kotoba_server.settings import child_environment, option_of
 from kotoba_server.settings.memory import default_memory_bytes
 
 __all__ = [
+    "NO_ANSWER",
     "ClusterFailed",
     "LocalCluster",
     "LocalNode",
@@ -49,6 +50,7 @@ __all__ = [
 HOST: Final = "127.0.0.1"
 PORTS = (20_000, 32_000)
 """Below Linux's ephemeral port range."""
+NO_ANSWER: Final = "it does not answer"
 _STOP_S: Final = 10.0
 """A server that has not stopped this long after SIGTERM is killed."""
 _SECRET_FILE: Final = "cluster-secret"
@@ -306,6 +308,14 @@ class LocalCluster:
                         self._wait_node(client, node, began + timeout_s)
         return time.monotonic() - began
 
+    def why_unready(self, node: LocalNode) -> str | None:
+        """Probe a server once. Return None if it is ready; raise ClusterFailed if it has ended."""
+        for url in self._urls_of(node):
+            with Client(url, tls=self.tls or None, timeout_s=0) as client:
+                if (reason := _why_unready(client, node)) is not None:
+                    return reason
+        return None
+
     def wait_settled(self, timeout_s: float = 60.0) -> None:
         """Wait until the cluster is healthy and no replica or leadership is about to move.
 
@@ -395,17 +405,10 @@ class LocalCluster:
         node.expected = True
 
     def _wait_node(self, client: Client, node: LocalNode, deadline: float) -> None:
-        missing = "it does not answer"
-        while time.monotonic() < deadline:
-            if not node.is_running:
-                raise ClusterFailed(f"{node.node_id} ended:\n{node.log_tail()}")
-            with contextlib.suppress(Unreachable):
-                answer = client.ask(_READY)
-                if answer.is_success:
-                    return
-                missing = answer.text
+        while (reason := _why_unready(client, node)) is not None:
+            if time.monotonic() > deadline:
+                raise ClusterFailed(f"{node.node_id} is not ready: {reason}\n{node.log_tail()}")
             time.sleep(_POLL_S)
-        raise ClusterFailed(f"{node.node_id} is not ready: {missing}\n{node.log_tail()}")
 
     def _reap(self, node: LocalNode, timeout_s: float) -> None:
         process = node.process
@@ -435,6 +438,16 @@ def node_environment() -> dict[str, str]:
     roots = (Path(__file__).parents[2], Path(cluster_core.__file__).parents[1])
     own = {"PYTHONPATH": os.pathsep.join(map(str, dict.fromkeys(roots))), "PYTHONUNBUFFERED": "1"}
     return child_environment() | own
+
+
+def _why_unready(client: Client, node: LocalNode) -> str | None:
+    if not node.is_running:
+        raise ClusterFailed(f"{node.node_id} ended:\n{node.log_tail()}")
+    try:
+        answer = client.ask(_READY)
+    except Unreachable:
+        return NO_ANSWER
+    return None if answer.is_success else answer.text
 
 
 def _argument(name: str, value: object) -> str:

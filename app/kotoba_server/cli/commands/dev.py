@@ -24,6 +24,7 @@ from kotoba_server.daemon.dev_cluster import (
     are_free,
     free_run,
 )
+from kotoba_server.daemon.startup_watch import POLL_S, StartupWatch
 
 __all__ = ["dev"]
 
@@ -61,9 +62,11 @@ def dev(
             variables={name: os.environ[name] for name in _FIRST_USER if name in os.environ},
         ) as cluster:
             console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
-            seconds = _wait_ready(cluster, stopped)
+            startup = StartupWatch(cluster, console.print)
+            while not (stopped.is_set() or startup.poll()):
+                stopped.wait(POLL_S)
             if not stopped.is_set():
-                _introduce(console, cluster, seconds)
+                _introduce(console, cluster, startup.elapsed_s)
                 _watch(cluster, stopped)
             console.print("stopping …")
     except ClusterFailed as error:
@@ -94,27 +97,6 @@ def _stop_event() -> threading.Event:
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, stop)
     return stopped
-
-
-def _wait_ready(cluster: LocalCluster, stopped: threading.Event) -> float:
-    """Run ``wait_ready`` so that Ctrl-C can interrupt it."""
-    result: list[float | ClusterFailed] = []
-
-    def wait() -> None:
-        try:
-            result.append(cluster.wait_ready())
-        except ClusterFailed as error:
-            result.append(error)
-
-    waiting = threading.Thread(target=wait, daemon=True)
-    waiting.start()
-    while waiting.is_alive() and not stopped.is_set():
-        waiting.join(0.05)
-    if stopped.is_set():
-        return 0.0
-    if isinstance(result[0], ClusterFailed):
-        raise result[0]
-    return result[0]
 
 
 def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:

@@ -30,6 +30,7 @@ from kotoba_server.cli.demo.failover import (
 from kotoba_server.cli.demo.load import Cids, load_edges, load_vertices
 from kotoba_server.cli.demo.queries import Asked, ask_all
 from kotoba_server.daemon.dev_cluster import ClusterFailed, LocalCluster
+from kotoba_server.daemon.startup_watch import POLL_S, StartupWatch
 
 __all__ = ["demo"]
 
@@ -147,7 +148,7 @@ class _Story:
         """Return the leader of the meta group."""
         self._chapter("Three servers form a cluster")
         began = time.monotonic()
-        await asyncio.to_thread(self.cluster.wait_ready)
+        await self._wait_ready()
         self._say(f"ready in {_seconds(began)}, from three empty folders")
         leader = await asyncio.to_thread(self.cluster.wait_leader)
         status = await db.status()
@@ -159,6 +160,11 @@ class _Story:
             f"{status.partitions.replication_factor}"
         )
         return leader
+
+    async def _wait_ready(self) -> None:
+        startup = StartupWatch(self.cluster, self._say)
+        while not await asyncio.to_thread(startup.poll):  # noqa: ASYNC110 (other processes)
+            await asyncio.sleep(POLL_S)
 
     async def _read(self) -> CodeGraph:
         self._chapter(f"The standard library of Python {platform.python_version()} as a graph")
@@ -274,11 +280,12 @@ class _Story:
     async def _bring_back(self, victim: str, written: list[str]) -> None:
         began = time.monotonic()
         self.cluster.start(victim)
-        await asyncio.to_thread(self.cluster.wait_ready, _CATCH_UP_S, victim)
+        await self._wait_ready()
+        deadline = time.monotonic() + _CATCH_UP_S
         self._say(f"{victim} started again on its disk: ready after {_seconds(began)}")
         url = self.cluster.nodes[victim].url
         while missing := await missing_cids(url, written, "eventual"):
-            if time.monotonic() - began > _CATCH_UP_S:
+            if time.monotonic() > deadline:
                 raise DemoFailed(f"{victim} does not catch up: {len(missing):,} writes missing")
             await asyncio.sleep(0.05)
         self._good(
