@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
 from cluster_core.common.config import MEMORY_BYTES_MIN
 
-__all__ = ["default_memory_bytes", "usable_memory_bytes"]
+__all__ = ["default_memory_bytes", "resolve_percentage", "usable_memory_bytes"]
 
 _LIMIT_FILES: Final = {
     "cgroup2": ("memory.max", "memory.high"),
@@ -21,6 +22,15 @@ _LIMIT_FILES: Final = {
 def default_memory_bytes(servers: int = 1) -> int:
     """Return the memory budget of each of ``servers`` that share the usable memory."""
     return max(usable_memory_bytes() // max(servers, 1), MEMORY_BYTES_MIN)
+
+
+def resolve_percentage(budget: object) -> object:
+    """Turn a budget such as ``20%`` into bytes of the usable memory. Other values pass."""
+    if not (isinstance(budget, str) and budget.endswith("%")):
+        return budget
+    if not re.fullmatch(r"([1-9][0-9]?|100)%", budget):
+        raise ValueError("a percentage must be a whole number from 1% to 100%")
+    return max(usable_memory_bytes() * int(budget[:-1]) // 100, MEMORY_BYTES_MIN)
 
 
 def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:

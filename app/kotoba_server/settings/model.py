@@ -25,7 +25,7 @@ from kotoba_server.settings.core import (
     config_with,
     setting_field,
 )
-from kotoba_server.settings.memory import default_memory_bytes
+from kotoba_server.settings.memory import default_memory_bytes, resolve_percentage
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -150,7 +150,8 @@ class _ProcessSettings(BaseSettings):
     memory_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=MEMORY_BYTES_MIN)
     """Memory of each server in all. When it runs short, caches shrink, and then large requests are
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
-    limit, whichever is less, divided by --processes."""
+    limit, whichever is less, divided by --processes. A value such as 20% is a share of the
+    undivided amount."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
@@ -185,6 +186,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     )
 
     _split = field_validator(*_LISTS, mode="before")(split_list)
+    _resolve_memory = field_validator("memory_bytes_max", mode="before")(resolve_percentage)
     _check_node_id = field_validator("node_id")(check_node_id)
     _check_address = field_validator(*_ADDRESSES)(check_address)
     _check_peers = field_validator("peers")(check_addresses)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster_core.common.config import LimitConfig
+from cluster_core.common.config import MEMORY_BYTES_MIN, LimitConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.settings import (
@@ -306,3 +306,17 @@ def test_a_weak_or_unsendable_key_is_refused(
         if text:  # an empty variable is none
             with pytest.raises(SettingError, match=f"^{variable}: "):
                 load({})
+
+
+@pytest.mark.parametrize(
+    ("share", "budget"), [("25%", 1 << 29), ("100%", 2 << 30), ("1%", MEMORY_BYTES_MIN)]
+)
+def test_the_memory_budget_can_be_a_percentage(share, budget, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 2 << 30)
+    assert load_settings(NodeSettings, {"memory_bytes_max": share}).memory_bytes == budget
+
+
+@pytest.mark.parametrize("share", ["%", "0%", "101%", "-5%", "2.5%"])
+def test_an_invalid_percentage_is_refused(share) -> None:
+    with pytest.raises(SettingError, match=r"memory-bytes-max.*from 1% to 100%"):
+        load_settings(NodeSettings, {"memory_bytes_max": share})
