@@ -252,6 +252,7 @@ clients: $(CLIENTS_READY)
 dashboard: $(DASHBOARD)
 
 docs: $(DOCS_READY)
+	@$(DOCS)/bin/python docs/assemble.py
 	@$(DOCS)/bin/zensical build --strict --clean
 	@echo "to read it at http://127.0.0.1:8000, run: $(DOCS)/bin/zensical serve"
 
@@ -271,5 +272,5 @@ release: docs
 	.ci/try-wheel "$$(command -v $(PYTHON))" dist/*.whl
 
 clean:
-	rm -rf .venv dist site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv build dist site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

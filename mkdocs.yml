@@ -1,5 +1,6 @@
 # Zensical builds the manual as a site with search: make docs. A dead link or anchor fails the build.
 site_name: Kotoba
+docs_dir: build/manual # docs/assemble.py fills it
 use_directory_urls: false # so that image paths in HTML work both here and in the repository
 
 theme:
@@ -38,6 +39,8 @@ nav:
       - use/gds.md
       - use/drivers.md
       - use/clients.md
+      - Python client: use/python-client.md
+      - TypeScript client: use/typescript-client.md
       - use/databases.md
       - use/dashboard.md
       - use/embedding.md
@@ -70,6 +73,8 @@ nav:
       - reference/benchmarks.md
       - reference/neo4j-differences.md
       - reference/glossary.md
+      - reference/changelog.md
+      - Security policy: reference/security-policy.md
   - Internals:
       - internals/architecture.md
       - internals/storage.md

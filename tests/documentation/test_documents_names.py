@@ -15,7 +15,7 @@ from tests.documents import DOCUMENTS, ROOT
 NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|ya?ml|md))`")
 LINK: Final = re.compile(r'(?:\]\(|\bsrc(?:set)?=")(?!https?:)([^\s)"]+)')
 PAGE: Final = re.compile(r"\bdocs/[\w/-]+\.(?:md|png)(?:#[\w-]+)?")
-SKIPPED: Final = {"node_modules", "__pycache__", "site", "data", "dist"}
+SKIPPED: Final = {"node_modules", "__pycache__", "site", "data", "dist", "build"}
 
 
 @cache
