@@ -6,6 +6,10 @@
 
 name: kotoba-secure  # with data of its own: keys are decided when a cluster forms
 
+x-image: &image
+  image: ${COMPOSE_PROJECT_NAME}-server
+  pull_policy: never
+
 x-node: &node
   depends_on:
     certs: {condition: service_completed_successfully}
@@ -22,7 +26,7 @@ x-environment: &environment
 
 services:
   certs:
-    build: .
+    <<: *image
     user: root  # nodes, which are not, cannot read the key of the authority
     network_mode: none
     working_dir: /tls
@@ -80,7 +84,7 @@ services:
 
   # Prometheus has a key of its own, which may read.
   metrics-key:
-    build: .
+    <<: *image
     profiles: [monitoring]
     user: root
     working_dir: /tls

@@ -8,7 +8,8 @@
 # To enable both, add compose.secure.yaml.
 
 x-node: &node
-  build: .  # without an image name, which concurrent builds would compete for
+  image: ${COMPOSE_PROJECT_NAME}-server  # node1 builds it for all
+  pull_policy: never
   init: true  # lets a server stop even before it has installed its signal handlers
   restart: unless-stopped
   stop_grace_period: 45s  # for requests in flight; an idle server stops at once
@@ -20,6 +21,8 @@ x-environment: &environment
   KOTOBA_PEERS: node1:8080,node2:8080,node3:8080
   # For Neo4j drivers: neo4j://127.0.0.1:7687 from the host, bolt://node1 from a container.
   KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687
+  # Up to five servers share the machine. The .env file can set another share, or bytes.
+  KOTOBA_MEMORY_BYTES_MAX: ${KOTOBA_MEMORY_BYTES_MAX:-20%}
   # Other containers can reach the port, so a server would refuse to start without this.
   KOTOBA_INSECURE: "true"
   # Clients on the host cannot follow a redirect to a container name.
@@ -33,6 +36,7 @@ x-environment: &environment
 services:
   node1:
     <<: *node
+    build: .
     environment:
       <<: *environment
       KOTOBA_NODE_ID: node1

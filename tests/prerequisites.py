@@ -23,6 +23,7 @@ PREREQUISITES: Final = {
     "fish": "the fish shell",
     "git-history": "a clone with the commit of the previous release",
     "go": "Debian's golang-go and golang-gopkg-validator.v2-dev",
+    "grafana": "the real image of Grafana",
     "java": "Debian's default-jdk-headless and libjakarta-annotation-api-java",
     "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",

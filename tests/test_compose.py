@@ -20,7 +20,7 @@ import pytest
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.daemon.exposure import missing_defences
-from kotoba_server.settings import NodeSettings, load_settings, parse_address
+from kotoba_server.settings import NodeSettings, load_settings, memory, parse_address
 from tests.composed import DOCKERFILE, FILES, PREFIX, Composed, Running, running
 from tests.documents import ROOT
 
@@ -66,6 +66,20 @@ def test_the_servers_form_one_cluster_that_needs_no_redirects(
         assert set(node.peers) == founders
         assert node.forward
         assert node.cluster_secret
+
+
+def test_the_servers_share_the_memory_of_the_machine(nodes: dict[str, NodeSettings]) -> None:
+    assert {node.memory_bytes for node in nodes.values()} == {
+        memory.default_memory_bytes(len(nodes))
+    }
+
+
+def test_one_service_builds_the_image_for_all(composed: Composed) -> None:
+    (builder,) = (service for service in composed.services.values() if "build" in service)
+    assert "profiles" not in builder
+    for name in composed.services.keys() - {"prometheus", "grafana"}:
+        service = composed.services[name]
+        assert (service["image"], service["pull_policy"]) == (builder["image"], "never")
 
 
 def test_ports_are_published_on_loopback_only(

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,6 +38,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(2 * BUILD_S)]
 
 DOCUMENT: Final = ROOT / "docs/operate/docker.md"
 PROJECT: Final = f"kotoba-test-{os.getpid()}"
+IMAGE: Final = f"{PROJECT}-server"
 LABEL: Final = f"com.docker.compose.project={PROJECT}"
 SECURE: Final = "docker compose -f compose.yaml -f compose.secure.yaml"
 PROMETHEUS: Final = "http://127.0.0.1:9090/api/v1"
@@ -44,20 +47,15 @@ WEIGHTS: Final = "MATCH (a:Stone)-[:ON]->(b) RETURN a.weight, b.weight"
 
 
 @pytest.fixture(scope="module")
-def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Copy the repository and build its images, because ``up`` would reuse older ones."""
+def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A copy of the repository. The first ``up`` builds its image."""
     for question in (("docker", "version"), ("docker", "compose", "version")):
         asked = subprocess.run(["env", *question], capture_output=True, text=True, check=False)
         if asked.returncode != 0:
             missing("docker", asked.stderr)
     assert are_free(8080, 5), "something listens at one of the ports 8080 to 8084"
-    folder = copy_of_the_project(tmp_path_factory.mktemp("containers") / "copy")
-    subprocess.run(
-        ["docker", "compose", "--project-name", PROJECT, "--profile", "*", "build"],
-        cwd=folder,
-        check=True,
-    )
-    return folder
+    yield copy_of_the_project(tmp_path_factory.mktemp("containers") / "copy")
+    subprocess.run(["docker", "image", "rm", "--no-prune", IMAGE], check=False)
 
 
 @pytest.fixture
@@ -116,6 +114,18 @@ def test_the_quickstart_works_with_containers(shell: Shell) -> None:
             check(command, shell)
 
 
+def test_an_application_in_another_container_connects(shell: Shell) -> None:
+    shell.do(typed_in(DOCUMENT)[0], BUILD_S)
+    bolt, http = re.findall(r"\| `(\w+://node1:\d+)` \|", DOCUMENT.read_text())
+    program = (
+        "import kotoba_client, neo4j; "
+        f"neo4j.GraphDatabase.driver('{bolt}').execute_query('CREATE (:Stone {{weight: 6 * 7}})'); "
+        f"print(kotoba_client.Client('{http}').cypher('MATCH (s) RETURN s.weight').value())"
+    )
+    run = f"docker run --rm --network {PROJECT}_default --entrypoint python {IMAGE}"
+    assert shell.do(f"{run} -c {shlex.quote(program)}").strip() == "42"
+
+
 def test_three_containers_scale_to_five_and_are_monitored_upgraded_and_stopped(
     shell: Shell, project: Path
 ) -> None:
@@ -133,8 +143,11 @@ def test_three_containers_scale_to_five_and_are_monitored_upgraded_and_stopped(
     do(shell, "Monitoring")
     wait_until_watched(5)
     assert get(f"{PROMETHEUS}/rules")["data"]["groups"]
+    (budgets,) = get(f"{PROMETHEUS}/query?query=sum(kotoba_memory_budget_bytes)")["data"]["result"]
+    assert float(budgets["value"][1]) <= int(shell.do("docker info --format '{{.MemTotal}}'"))
 
     before = images_of_the_three(shell)
+    assert len(before) == 1
     with (project / "Dockerfile").open("a") as changed:
         changed.write("LABEL version=next\n")
     do(shell, "Stop and upgrade")
@@ -158,6 +171,11 @@ def images_of_the_three(shell: Shell) -> set[str]:
 
 
 def test_grafana_shows_the_dashboard_to_any_visitor(shell: Shell) -> None:
+    probe = (
+        "docker compose run --rm --no-TTY --entrypoint sh grafana -c 'command -v grafana || true'"
+    )
+    if "bin/grafana" not in shell.do(f"{probe} < /dev/null", BUILD_S):
+        missing("grafana", "this image lacks the program")
     do(shell, "Monitoring")
     drawn = json.loads((ROOT / "monitoring/grafana/dashboards/kotoba.json").read_text())
     found = eventually(lambda: get(f"{GRAFANA}/search"), COMMAND_S, "Grafana has a dashboard")
