@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import islice
 from struct import Struct
 from typing import Final
@@ -53,7 +53,6 @@ __all__ = [
     "Pinned",
     "RetainedVersionFilter",
     "VersionFilter",
-    "kept_pairs",
     "pin",
     "pinned",
 ]
@@ -149,18 +148,6 @@ class VersionFilter:
             return False
         self._done = key[:-8]
         return bool(value)
-
-
-def kept_pairs(engine: Engine, group: GroupId, horizon: Timestamp) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a group's pairs that are retained at the GC threshold ``horizon``, in key order.
-
-    Replicas at the same applied index agree on these, however far each has collected.
-    """
-    prefix = keys.group_prefix(group)
-    keeps = RetainedVersionFilter(engine, group, horizon)
-    for key, value in engine.scan(DATA, prefix, keys.after(prefix)):
-        if keeps(key, value):
-            yield key, value
 
 
 class RetainedVersionFilter:

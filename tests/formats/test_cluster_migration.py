@@ -18,11 +18,11 @@ from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.log_store import LogStore
-from cluster_core.replication.mvcc_gc import kept_pairs
 from cluster_core.replication.replica import read_applied
 from cluster_core.scan.plan import Get
 from cluster_core.server.migration import migrate
 from cluster_core.storage import MemoryEngine, RocksEngine, keys
+from tests.cluster_core.replication.retained import kept_pairs
 from tests.formats.folder import KEPT, unpack
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

@@ -25,7 +25,7 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot
 from cluster_core.cypher.values import Kind
 
-__all__ = ["COMPARISONS", "can_raise", "is_trivial", "operator_can_raise"]
+__all__ = ["COMPARISONS", "can_raise", "is_trivial"]
 
 COMPARISONS: Final = frozenset(
     ("=", "<>", "<", "<=", ">", ">=", "IN", "STARTS WITH", "ENDS WITH", "CONTAINS")
@@ -54,10 +54,6 @@ _ITEMS: Final = {"nodes": Kind.NODE, "relationships": Kind.RELATIONSHIP}
 def can_raise(expression: Expression, info: StatementInfo, *, as_condition: bool = False) -> bool:
     """Return False only if no row makes it fail. A condition also fails if it is no boolean."""
     return not _Prover(info).gives(expression, Kind.BOOLEAN if as_condition else Kind.ANY)
-
-
-def operator_can_raise(operator: Operator, info: StatementInfo) -> bool:
-    return not _Prover(info).runs(operator)
 
 
 def is_trivial(value: Expression, info: StatementInfo) -> bool:

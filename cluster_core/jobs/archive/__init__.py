@@ -10,7 +10,7 @@ labels, indexes and unique keys are derived from them, so no storage key ever le
 - ``chains.py``: the backups needed to restore a point in time.
 - ``repository.py``: the file layout in a target.
 - ``verify.py``: offline verification.
-- ``targets.py``: the allow-list of targets; ``stores.py`` and ``memory.py`` implement them.
+- ``targets.py``: the allow-list of targets; ``stores.py`` implements them.
 
 The first five are pure. Everything read from a target may be corrupt or malicious.
 """

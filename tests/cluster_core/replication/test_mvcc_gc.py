@@ -19,10 +19,10 @@ from cluster_core.replication.mvcc_gc import (
     GcPass,
     RetainedVersionFilter,
     VersionFilter,
-    kept_pairs,
 )
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.memory import MemoryBatch, MemoryEngine
+from tests.cluster_core.replication.retained import kept_pairs
 
 GROUP = 3
 

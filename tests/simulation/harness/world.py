@@ -29,13 +29,13 @@ from cluster_core.common.config import (
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
 from cluster_core.errors import StorageFailed
-from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.database import Database
 from cluster_core.server.health import readiness_of
 from cluster_core.server.server import Server
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN
+from tests.cluster_core.jobs.archive.memory_target import MemoryTarget
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport

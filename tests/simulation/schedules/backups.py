@@ -19,12 +19,12 @@ from cluster_core.errors import KotobaError, StorageFull, Unavailable
 from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.graph.requests.operations import CreateEdge, DeleteNode, OperationResult
 from cluster_core.jobs.archive.manifests import Manifest
-from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record
 from tests.cluster_core.jobs.archive.examples import shelve
 from tests.cluster_core.jobs.archive.examples import vertex as vertex_row
+from tests.cluster_core.jobs.archive.memory_target import MemoryTarget
 from tests.simulation.checks.backups import compare_backups
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.loop import Process, ProcessDied

@@ -8,8 +8,8 @@ from typing import Final
 
 from cluster_core.common.ports import DATA
 from cluster_core.replication import gc_journal
-from cluster_core.replication.mvcc_gc import kept_pairs
 from cluster_core.storage import keys
+from tests.cluster_core.replication.retained import kept_pairs
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

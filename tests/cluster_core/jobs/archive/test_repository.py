@@ -15,10 +15,10 @@ from cluster_core.jobs.archive.manifests import (
     decode_manifest,
     encode_manifest,
 )
-from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository, time_of
 from cluster_core.jobs.archive.targets import Targets, open_store
 from tests.cluster_core.jobs.archive.examples import listed, shelve, vertex
+from tests.cluster_core.jobs.archive.memory_target import MemoryTarget
 
 
 @pytest.fixture(params=["memory", "folder"])

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain
-from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.verify import verify
 from tests.cluster_core.jobs.archive.examples import deleted, edge, listed, shelve, updated, vertex
+from tests.cluster_core.jobs.archive.memory_target import MemoryTarget
 
 ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
 

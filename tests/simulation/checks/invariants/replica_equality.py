@@ -7,7 +7,7 @@ replica collects garbage at its own pace.
 from __future__ import annotations
 
 from cluster_core.common.types import GroupId
-from cluster_core.replication.mvcc_gc import kept_pairs
+from tests.cluster_core.replication.retained import kept_pairs
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["ReplicaEquality"]
