@@ -40,7 +40,7 @@ jobs:
       options: --privileged --init --volume /dev:/dev
     steps:
       - run: apt-get update -qq && apt-get install -y -qq bzip2 ca-certificates curl git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade test runs the previous release
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -50,9 +50,9 @@ jobs:
           git -C /opt/opencypher fetch --quiet --depth 1 https://github.com/opencypher/openCypher "$TCK_COMMIT"
           git -C /opt/opencypher checkout --quiet FETCH_HEAD
       - if: startsWith(matrix.script, 'run-all')
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - if: matrix.script == 'run-all full-real-time'
-        uses: actions/setup-java@v4 # Debian 12 has JDK 17, and the newest Neo4j needs 21
+        uses: actions/setup-java@v5 # Debian 12 has JDK 17, and the newest Neo4j needs 21
         with:
           distribution: temurin
           java-version: "21"
@@ -66,7 +66,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: sudo --preserve-env=HOME make test-containers
 
@@ -77,12 +77,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: make release
       - run: |
           docker build --tag "kotoba-db-cluster:${GITHUB_REF_NAME#v}" .
           docker save "kotoba-db-cluster:${GITHUB_REF_NAME#v}" | gzip > dist/image.tar.gz
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: dist
