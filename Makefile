@@ -7,7 +7,8 @@ READY := $(VENV)/.ready
 TOOLS_READY := $(VENV)/.tools
 PIP := $(BIN)/python -m pip
 # Pins what pip installs to build a package, too.
-PINNED := install --quiet --disable-pip-version-check -c constraints.txt --build-constraint constraints.txt
+PINS := -c constraints.txt --build-constraint constraints.txt
+PINNED := install --quiet --disable-pip-version-check $(PINS)
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
 DOCS := .venv/docs
@@ -42,7 +43,7 @@ SECONDS ?= 60
 BASE ?= HEAD
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -57,6 +58,7 @@ help:
 	@echo "  make test-full        the tests that are not in the CI gate"
 	@echo "  make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker RESUME=1"
 	@echo "  make test-install     try the installation instructions; test-containers tries those for Docker"
+	@echo "  make test-unpinned    the quick tests on Python 3.14, with the newest allowed version of each package"
 	@echo "Search for faults"
 	@echo "  make explore          the randomized tests, with fresh seeds"
 	@echo "  make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
@@ -144,7 +146,7 @@ test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
-	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-newest-python)
+	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-newest-python test-unpinned)
 
 all-virtual-time:
 	@nice -n 19 $(MAKE) -j 1 $(addprefix stage-,sim-ci tck-all full-virtual-time)
@@ -181,6 +183,15 @@ ifeq ($(shell command -v python3.14),)
 	@$(call waived_or_fail,python3.14,python3.14 is not on the PATH)
 else
 	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/python3.14
+endif
+
+# What `pip install .` gets today. Only the newest Python gets the newest release of every library.
+test-unpinned: $(CLIENTS_READY) $(DASHBOARD)
+ifeq ($(shell command -v python3.14),)
+	@$(call waived_or_fail,python3.14,python3.14 is not on the PATH)
+else
+	rm -rf .venv/unpinned
+	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/unpinned PINS=
 endif
 
 explore: HASH_SEED := random
