@@ -5,8 +5,8 @@ rows computes their indexes, and every column that is still read takes them. A p
 cannot fail, so it is read only where it is used, which is usually after the top-k.
 
 Expressions keep their closures. Only their leaves, such as ``n.name``, ``n:Person`` and
-comparisons, are computed for a whole column. If one fails where ``AND`` or ``CASE`` would have
-skipped it, the run is merely declined.
+comparisons, are computed for a whole column. If one fails or is costly where ``AND`` or ``CASE``
+would have skipped it, the run is merely declined.
 """
 
 from __future__ import annotations

@@ -15,8 +15,15 @@ from cluster_core.columns.reads.traversal import Hops, Traversal
 from cluster_core.columns.tables import properties
 from cluster_core.columns.tables.table import Kind, Table
 from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.regex.matcher import SlowMatch
 from cluster_core.cypher.runtime.compiled.relational import Declined, passing, taken
-from cluster_core.cypher.runtime.context import BATCH, ResourceUsage
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    PAUSE_AFTER,
+    ExecutionContext,
+    ResourceUsage,
+    Row,
+)
 from cluster_core.cypher.runtime.expressions.evaluators import Plain
 from cluster_core.cypher.runtime.expressions.vectorized import PropertyRead
 from cluster_core.cypher.runtime.operators.accumulators import state_of
@@ -32,6 +39,13 @@ ROWS_MAX: Final = BATCH
 """The entries of one lookup or hop. The operators read so many as one batch, in the same order."""
 STEPS_MAX: Final = 500
 """The subexpressions that a run evaluates row by row. Beyond that, array kernels are faster."""
+WORK_MAX: Final = PAUSE_AFTER
+VALUE_BYTES_MAX: Final = 1 << 20
+"""The work of those subexpressions, and the size of the long values that a run reads.
+
+A run computes whole columns, even for rows that the operators skip by ``AND``, ``CASE`` or
+``LIMIT``. That pays only while each value is cheap.
+"""
 _HOP_WORK: Final = 30
 _SCALAR_TAGS: Final = frozenset(
     (properties.INTEGER, properties.FLOAT, properties.BOOLEAN, properties.STRING)
@@ -59,7 +73,7 @@ class Reader(Stage):
         self.key: Key | None = None
         self.profile: dict[object, ResourceUsage] = {}
         self._rows_max = min(ROWS_MAX, view.batch_rows)
-        self._steps = 0
+        self._steps = self._work = 0
         self._marked = view.scanned, 0.0 if self.run.profile is None else self.run.store.steady_s()
 
     async def seek(self, key: Key) -> Array:
@@ -106,7 +120,10 @@ class Reader(Stage):
         tag, *others = set(gathered.tags.tobytes())
         if tag in _SCALAR_TAGS and not others:
             return gathered.column.values(tag, gathered.data)
-        return (await read.vector_of(self.run, self.entities(table, numbers), gathered)).values()
+        vector = await read.vector_of(self.run, self.entities(table, numbers), gathered)
+        if self.run.passing_bytes > VALUE_BYTES_MAX:
+            raise Declined
+        return vector.values()
 
     def entities(self, table: Table, numbers: Array) -> Entities:
         return (Nodes if table.of_vertices else Relationships)(numbers, self.view)
@@ -129,7 +146,20 @@ class Reader(Stage):
         self._steps += expression.size * len(operands[0])
         if self._steps > STEPS_MAX:
             raise Declined
-        return await expression.column(self.run, list(map(list, zip(*operands, strict=True))))
+
+        def metered(row: Row, run: ExecutionContext) -> Datum:
+            before = run.work
+            try:
+                value = expression.closure(row, run)
+            except SlowMatch:
+                raise Declined from None
+            self._work += run.work - before
+            if self._work > WORK_MAX:
+                raise Declined
+            return value
+
+        rows: list[Row] = list(map(list, zip(*operands, strict=True)))
+        return await Plain(metered, expression.size, expression.makes).column(self.run, rows)
 
     async def aggregate(
         self, function: Aggregate, groups: Array, count: int, values: list[Datum]

@@ -21,7 +21,7 @@ from cluster_core.cypher.runtime.compiled.relational import Declined
 from cluster_core.cypher.runtime.compiled.source import Unsupported
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline
-from cluster_core.errors import TooLarge
+from cluster_core.errors import Overloaded, TooLarge
 
 __all__ = ["CompiledRead"]
 
@@ -94,7 +94,7 @@ class CompiledRead:
         before = run.kept_bytes, run.passing_bytes, reader.view.scanned
         try:
             rows = await function(reader)
-        except (Declined, CypherError, TooLarge):
+        except (Declined, CypherError, TooLarge, Overloaded):
             run.kept_bytes, run.passing_bytes, reader.view.scanned = before
             await run.spend(0)  # or the work so far would count toward the next expression's limit
             return None

@@ -12,8 +12,11 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.runtime.compiled import reader, tiering
 from cluster_core.cypher.runtime.compiled.source import Source
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.errors import Overloaded
 from tests.cluster_core.cypher.town import plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import SEED
@@ -198,6 +201,57 @@ async def test_a_plan_that_is_often_too_large_is_rarely_tried(node, runs, bound)
             assert (result.rows, result.scanned) == (expected.rows, expected.scanned)
     await rows_of(node, statement, id=1)
     assert runs == {"compiled": 2, "declined": 6}
+
+
+@pytest.fixture
+def hub_read(hub):
+    """Run a condition on 20 neighbours with long texts, behind a test that none of them passes."""
+
+    async def read(condition, **parameters):
+        statement = f"""MATCH (:Hub {{id: 1}})-[:HAS]->(f)
+            RETURN DISTINCT CASE WHEN f.n < 0 THEN {condition} END"""
+        assert await rows_of(hub, statement, **parameters) == [[None]]
+
+    return read
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def hub(patient_statements):
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        await rows_of(node, "UNWIND range(1, 200) AS id CREATE (:Hub {id: id})")
+        statement = """MATCH (hub:Hub {id: 1}) UNWIND range(1, 20) AS n
+            CREATE (hub)-[:HAS]->({n: n, name: left($text, 60) + n, text: $text + n})"""
+        await rows_of(node, statement, text="a" * 100_000)
+        await resample(node)
+        yield node
+
+
+@pytest.mark.parametrize(
+    ("condition", "result"),
+    [
+        ("size(range(f.n, 30)) > 0", "compiled"),
+        ("size(range(f.n, 100000)) > 0", "declined"),
+        ("f.text = 'b'", "declined"),
+    ],
+)
+async def test_costly_work_that_the_operators_skip_is_declined(hub_read, runs, condition, result):
+    await hub_read(condition)
+    assert runs == {result: 1}
+
+
+async def test_a_compiled_read_waits_for_no_slow_match(hub_read, runs, monkeypatch):
+    monkeypatch.setattr(Matcher, "finish", None)
+    await hub_read("(f.name =~ $pattern) = true", pattern=r"(a|aa)+\1")
+    assert runs == {"declined": 1}
+
+
+async def test_a_lack_of_memory_for_skipped_values_is_no_error(hub_read, runs, monkeypatch):
+    def refuse(run):
+        raise Overloaded("the memory budget is used up")
+
+    monkeypatch.setattr(ExecutionContext, "_reservation", property(refuse))
+    await hub_read("f.text = 'b'")
+    assert runs == {"declined": 1}
 
 
 async def test_the_text_of_a_statement_is_not_in_the_source(node, runs, monkeypatch):
