@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, get_args
 
+from cluster_core.common.security.read_policy import ReadPolicy
+
 __all__ = [
     "ALL_DATABASES",
     "DEFAULT_HOME",
@@ -45,6 +47,10 @@ class Principal:
     """Differs for each password that a user has had, so that a login ends with its password."""
     uid: str = ""
     """Identifies a user as an owner. It survives renaming, and no later user of the name has it."""
+    policies: Mapping[str, ReadPolicy | None] = field(default_factory=dict)
+    """By database, like ``privileges``. Where it has a policy, it has only ``access``: every check
+    for ``read`` then refuses it, and only code that applies the policy asks :meth:`may_match`.
+    """
 
     @property
     def idempotency_scope(self) -> str:
@@ -57,6 +63,14 @@ class Principal:
         if held is None:
             held = self.privileges.get(ALL_DATABASES, frozenset())
         return privilege in held
+
+    def policy_on(self, database: str) -> ReadPolicy | None:
+        """Return None unless the principal may read only a part of ``database``."""
+        return self.policies.get(database, self.policies.get(ALL_DATABASES))
+
+    def may_match(self, database: str) -> bool:
+        """Return True if the principal may read ``database``, wholly or under a policy."""
+        return self.may("read", database) or self.policy_on(database) is not None
 
     def sees(self, database: str) -> bool:
         """Return True if the principal may learn that ``database`` exists, and how it fares."""
