@@ -10,13 +10,20 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from cluster_core.common.security.passwords import USER_NAME_PATTERN, PasswordHash
-from cluster_core.common.security.principals import ALL_DATABASES, PRIVILEGES, Privilege
+from cluster_core.common.security.principals import (
+    ALL_DATABASES,
+    PRIVILEGES,
+    USER_PREFIX,
+    Privilege,
+)
 from cluster_core.common.types import Digest, Timestamp
 
 __all__ = [
     "ADMIN",
+    "ALL_USERS",
     "BUILT_IN_ROLES",
     "DATABASE_PATTERN",
+    "ELEMENTS",
     "HOME_DATABASE",
     "KEYS_MAX",
     "NO_ACCOUNTS",
@@ -25,11 +32,14 @@ __all__ = [
     "ROLE_NAME_PATTERN",
     "USERS_MAX",
     "Accounts",
+    "Action",
     "ApiKey",
     "Credentials",
+    "Elements",
     "Grant",
     "LimitedKey",
     "Role",
+    "Rule",
     "User",
     "UserRole",
     "id_of",
@@ -55,6 +65,12 @@ PUBLIC: Final = "PUBLIC"
 
 Role = Literal["reader", "writer", "admin"]
 """The role of an API key."""
+
+ALL_USERS: Final = "*"
+
+Action = Literal["traverse", "read", "match"]
+Elements = Literal["nodes", "edges"]
+ELEMENTS: Final[tuple[Elements, ...]] = ("nodes", "edges")
 
 _Name = Annotated[str, Meta(max_length=64)]
 
@@ -94,6 +110,10 @@ class User(msgspec.Struct, array_like=True, frozen=True):
     uid: Annotated[str, Meta(max_length=128)] = ""
     """See :attr:`Principal.uid`. If it is empty, that is ``user:<name>``."""
 
+    @property
+    def effective_uid(self) -> str:
+        return self.uid or USER_PREFIX + self.name
+
 
 class Grant(msgspec.Struct, array_like=True, frozen=True, order=True):
     database: _Name
@@ -101,9 +121,53 @@ class Grant(msgspec.Struct, array_like=True, frozen=True, order=True):
     privilege: Privilege
 
 
+class Rule(msgspec.Struct, array_like=True, frozen=True, order=True):
+    """A grant or denial of reading a part of a graph. An empty name or key stands for ``*``."""
+
+    database: _Name
+    """As in :class:`Grant`."""
+    is_denial: bool
+    action: Action
+    of: Elements
+    name: str = ""
+    """A label or a type."""
+    key: str = ""
+
+
 class UserRole(msgspec.Struct, array_like=True, frozen=True):
     name: Annotated[str, Meta(pattern=ROLE_NAME_PATTERN)]
     grants: tuple[Grant, ...] = ()
+    rules: tuple[Rule, ...] = ()
+    impersonates: tuple[str, ...] = ()
+    """The uids of users, so that no later namesake is covered, or ``ALL_USERS``."""
+
+    def changed(self, privileges: Iterable[Grant | Rule], *, revokes: bool = False) -> UserRole:
+        """Return this role with ``privileges``, or without them.
+
+        ``MATCH {*}`` on all nodes and all relationships is stored as the grant ``read``, which
+        every release knows. Either half can be granted and revoked alone.
+        """
+        held, given = _halved((*self.grants, *self.rules)), _halved(privileges)
+        held = held - given if revokes else held | given
+        for database in {privilege.database for privilege in held}:
+            if (halves := _halves_of_read(database)) <= held:
+                held -= halves
+                held.add(Grant(database, "read"))
+        grants = sorted(grant for grant in held if isinstance(grant, Grant))
+        rules = sorted(rule for rule in held if isinstance(rule, Rule))
+        return replace(self, grants=tuple(grants), rules=tuple(rules))
+
+
+def _halves_of_read(database: str) -> set[Grant | Rule]:
+    return {Rule(database, False, "match", of) for of in ELEMENTS}
+
+
+def _halved(privileges: Iterable[Grant | Rule]) -> set[Grant | Rule]:
+    result: set[Grant | Rule] = set()
+    for held in privileges:
+        is_read = isinstance(held, Grant) and held.privilege == "read"
+        result |= _halves_of_read(held.database) if is_read else {held}
+    return result
 
 
 def _everywhere(name: str, *privileges: Privilege) -> UserRole:
@@ -135,13 +199,29 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     """The custom roles, and the built-in ones whose grants were changed."""
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
 
+    @property
+    def has_rules(self) -> bool:
+        """True if a role has fields that releases before cluster version 12 silently ignore."""
+        return any(role.rules or role.impersonates for role in self.roles)
+
+    def user_names(self) -> dict[str, str]:
+        """Return the name of each user by its uid."""
+        return {user.effective_uid: user.name for user in self.users}
+
     def roles_by_name(self) -> dict[str, UserRole]:
         return BUILT_IN_ROLES | {role.name: role for role in self.roles}
 
     def without_database(self, name: str) -> Accounts:
-        """Return these without the grants on a database, and the keys that were limited to it."""
+        """Return these without the grants on a database, and the keys that were limited to it.
+
+        Denials stay, because the grants on ``*`` also cover the next database of that name.
+        """
         roles = (
-            replace(role, grants=tuple(grant for grant in role.grants if grant.database != name))
+            replace(
+                role,
+                grants=tuple(grant for grant in role.grants if grant.database != name),
+                rules=tuple(rule for rule in role.rules if rule.is_denial or rule.database != name),
+            )
             for role in self.roles
         )
         limited = (

@@ -22,6 +22,7 @@ __all__ = [
     "Position",
     "Review",
     "gql_status_of",
+    "lost_privileges",
     "notification_of",
     "unknown_name",
     "unreachable_servers",
@@ -31,7 +32,7 @@ NameKind = Literal["label", "type", "key"]
 Name = tuple[NameKind, str]
 """A label, a relationship type or a property key."""
 Severity = Literal["WARNING", "INFORMATION"]
-Category = Literal["UNRECOGNIZED", "PERFORMANCE", "TOPOLOGY", "GENERIC", "UNSUPPORTED"]
+Category = Literal["UNRECOGNIZED", "PERFORMANCE", "TOPOLOGY", "GENERIC", "UNSUPPORTED", "SECURITY"]
 MistakeKind = Literal[
     "cartesian product",
     "missing parameters",
@@ -245,11 +246,18 @@ _UNREACHABLE: Final = _Kind(
     "01000",
     "warn: server is not available",
 )
+_LOST_PRIVILEGES: Final = _Kind(
+    "Neo.ClientNotification.Security.PrivilegesLost",
+    "Some users have also lost other privileges.",
+    "01000",
+    "warn: privileges lost",
+)
 _BY_CODE: Final = {
     kind.code: kind
     for kind in (
         _UNSTABLE_PAGE,
         _UNREACHABLE,
+        _LOST_PRIVILEGES,
         *_UNKNOWN.values(),
         *(advice.kind for advice in _MISTAKES.values()),
     )
@@ -285,6 +293,11 @@ def unreachable_servers(names: list[str]) -> Notification:
     description = f"The figures of {', '.join(names)} are missing: there was no response."
     kind, position = _UNREACHABLE, Position(0, 1, 1)
     return Notification(kind.code, kind.title, description, "WARNING", "TOPOLOGY", position)
+
+
+def lost_privileges(description: str) -> Notification:
+    kind, position = _LOST_PRIVILEGES, Position(0, 1, 1)
+    return Notification(kind.code, kind.title, description, "WARNING", "SECURITY", position)
 
 
 def gql_status_of(notification: Notification) -> tuple[str, str]:

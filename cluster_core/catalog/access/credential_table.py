@@ -44,7 +44,7 @@ log = logging.getLogger("kotoba.keys")
 T = TypeVar("T")
 
 ACCOUNTS_BYTES_MAX: Final = 512 << 10
-"""Bounds grants and role memberships, of about 20 bytes each, which have no limit of their own."""
+"""Bounds the privileges and memberships, of 20 to 50 bytes each, which have no other limit."""
 
 ASK_EVERY_S: Final = 0.5
 ASK_TIMEOUT_S: Final = 2.0
@@ -231,6 +231,9 @@ class CredentialTable:
                 swap = _Swap(self._table.version, change(before))
                 if swap.accounts == before.accounts:
                     return False
+                if swap.accounts.has_rules and not before.accounts.has_rules:
+                    feature = "DENY, IMPERSONATE or a privilege on a part of a graph"
+                    versions.require_version(self._cluster_version(), versions.ROLE_RULES, feature)
                 if (table := await self._meta.ask(_SWAP, swap, deadline)) is not None:
                     self.learn(table)
                     return True

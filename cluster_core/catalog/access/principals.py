@@ -1,22 +1,19 @@
-"""Principals: resolves a key or a user, with its roles, into effective privileges.
-
-Grants add up over a user's roles. As in Neo4j, none counts without ``access`` to the database.
-``write`` also needs ``read``, because a write reveals what it matches.
-"""
+"""Principals: resolves a key or a user, with its roles, into effective privileges."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from hmac import compare_digest
 from typing import Final
 
+from cluster_core.catalog.access.effective import Effective, effective
 from cluster_core.catalog.credentials import (
     ADMIN,
-    HOME_DATABASE,
+    ALL_USERS,
     PUBLIC,
     ApiKey,
     Credentials,
-    Grant,
     Role,
     User,
     id_of,
@@ -34,6 +31,9 @@ from cluster_core.common.types import Digest, Timestamp
 
 __all__ = ["UNRESTRICTED", "Principal", "Principals", "Privilege", "key_principal"]
 
+_ROLE_SETS_MAX: Final = 2_048
+"""Bounds the cache of effective privileges, since tokens may combine roles in any way."""
+
 _OF_KEY: Final[dict[Role, frozenset[Privilege]]] = {
     "reader": frozenset(("access", "read")),
     "writer": frozenset(("access", "read", "write")),
@@ -46,6 +46,7 @@ class Principals:
 
     def __init__(self, credentials: Credentials) -> None:
         accounts = credentials.accounts
+        self.credentials: Final = credentials
         self.is_open: Final = credentials.is_open
         self.users: Final = {user.name: user for user in accounts.users}
         self.roles: Final = accounts.roles_by_name()
@@ -54,6 +55,7 @@ class Principals:
             key = limited.key
             self._keys[key.id] = key, key_principal(key, limited.databases)
         self._resolved: dict[str, Principal] = {}
+        self._effective: dict[tuple[tuple[str, ...], str | None], Effective] = {}
 
     def of_key(self, digest: Digest) -> tuple[ApiKey, Principal] | None:
         """Return the key with this SHA-256, which may have expired, and its principal."""
@@ -80,22 +82,57 @@ class Principals:
         expires_at = None if found is None else found[0].expires_at
         return expires_at is not None and expires_at <= now
 
-    def _resolve(self, user: User) -> Principal:
-        roles = (*user.roles, PUBLIC)
-        held = () if user.must_change_password else roles
-        grants = (grant for role in held if role in self.roles for grant in self.roles[role].grants)
+    def impersonated(self, caller: Principal, name: str) -> Principal | None:
+        """Return the user ``name`` if ``caller`` may impersonate it.
+
+        Nobody may impersonate an administrator. An API key has no grants, although its role has
+        the name of a user's.
+        """
+        actor = self.current(caller) if caller.id.startswith(USER_PREFIX) else caller
+        if actor is None or not actor.is_user or actor.must_change_password:
+            return None
+        target = self.of_user(name)
+        if target is None or ADMIN in target.roles:
+            return None
+        granted = (self.roles[role].impersonates for role in actor.roles if role in self.roles)
+        return target if any(ALL_USERS in uids or target.uid in uids for uids in granted) else None
+
+    def with_roles(
+        self, name: str, id: str, roles: Sequence[str], home: str | None = None
+    ) -> Principal:
+        """Return a user with ``PUBLIC`` and those of ``roles`` that exist. ``id`` is its uid."""
+        held = (*(role for role in roles if role != PUBLIC and role in self.roles), PUBLIC)
+        is_admin = ADMIN in held
+        found = self._effective.get((held, home))
+        if found is None:
+            if len(self._effective) >= _ROLE_SETS_MAX:
+                self._effective.clear()
+            found = self._effective[held, home] = effective(
+                (self.roles[role] for role in held), home or DEFAULT_HOME, is_admin=is_admin
+            )
         return Principal(
-            user.name,
-            USER_PREFIX + user.name,
-            roles,
-            _effective(grants, user.home or DEFAULT_HOME),
-            is_admin=ADMIN in held,
+            name,
+            id,
+            held,
+            found.privileges,
+            is_admin=is_admin,
             is_user=True,
-            home=user.home,
-            must_change_password=user.must_change_password,
-            password_id=user.password.salt,
-            uid=user.uid or USER_PREFIX + user.name,
+            home=home,
+            uid=id,
+            policies=found.policies,
         )
+
+    def _resolve(self, user: User) -> Principal:
+        principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)
+        if user.must_change_password:
+            principal = replace(
+                principal,
+                privileges={ALL_DATABASES: frozenset()},
+                policies={},
+                is_admin=False,
+                must_change_password=True,
+            )
+        return replace(principal, password_id=user.password.salt, uid=user.effective_uid)
 
 
 def key_principal(key: ApiKey, databases: Iterable[str] | None = None) -> Principal:
@@ -108,17 +145,3 @@ def key_principal(key: ApiKey, databases: Iterable[str] | None = None) -> Princi
         dict.fromkeys(scope, _OF_KEY[key.role]),
         is_admin=key.role == "admin" and databases is None,
     )
-
-
-def _effective(grants: Iterable[Grant], home: str) -> dict[str, frozenset[Privilege]]:
-    granted: dict[str, set[Privilege]] = {ALL_DATABASES: set()}
-    for grant in grants:
-        database = home if grant.database == HOME_DATABASE else grant.database
-        granted.setdefault(database, set()).add(grant.privilege)
-    return {name: _usable(held | granted[ALL_DATABASES]) for name, held in granted.items()}
-
-
-def _usable(granted: set[Privilege]) -> frozenset[Privilege]:
-    if "access" not in granted:
-        return frozenset()
-    return frozenset(granted if "read" in granted else granted - {"write"})

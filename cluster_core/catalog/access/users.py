@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
@@ -25,6 +25,7 @@ from cluster_core.catalog.access.logins import Logins, source_of
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.credentials import (
     ADMIN,
+    ALL_USERS,
     BUILT_IN_ROLES,
     DATABASE_PATTERN,
     HOME_DATABASE,
@@ -35,6 +36,7 @@ from cluster_core.catalog.credentials import (
     Accounts,
     Credentials,
     Grant,
+    Rule,
     User,
     UserRole,
 )
@@ -63,6 +65,7 @@ __all__ = [
     "User",
     "UserRole",
     "Users",
+    "database_scope",
     "initial_accounts",
 ]
 
@@ -93,6 +96,16 @@ class _Draft:
         if user.name in self.users:
             raise AlreadyExists(f"User '{user.name}' already exists")
         self.users[user.name] = user
+
+    def remove_user(self, name: str) -> None:
+        """Remove a user, and the grants to impersonate it."""
+        uid = self.user(name).effective_uid
+        del self.users[name]
+        for role in self.roles.values():
+            self.set_targets(role, set(role.impersonates) - {uid})
+
+    def set_targets(self, role: UserRole, uids: Iterable[str]) -> None:
+        self.roles[role.name] = replace(role, impersonates=tuple(sorted(uids)))
 
     def add_role(self, role: UserRole) -> None:
         if role.name in self.roles:
@@ -168,7 +181,8 @@ class Users:
                 raise InvalidRequest("The first user turns authentication on, so must be active")
             if or_replace:
                 _require_other(name, client, "replace")
-                draft.users.pop(name, None)
+                if name in draft.users:
+                    draft.remove_user(name)
             if not (if_not_exists and name in draft.users):
                 draft.add_user(replace(user, roles=(ADMIN,)) if is_first else user)
                 _require_at_most(len(draft.users), USERS_MAX, "users")
@@ -277,7 +291,7 @@ class Users:
 
         def drop(draft: _Draft) -> None:
             if name in draft.users or not if_exists:
-                del draft.users[draft.user(name).name]
+                draft.remove_user(name)
 
         return await self._change(drop, deadline)
 
@@ -296,11 +310,11 @@ class Users:
         _require_role_name(name)
 
         def create(draft: _Draft) -> None:
-            grants = () if copy_of is None else draft.role(copy_of).grants
+            role = UserRole(name) if copy_of is None else replace(draft.role(copy_of), name=name)
             if or_replace and name in draft.roles:
                 draft.remove_role(name)
             if not (if_not_exists and name in draft.roles):
-                draft.add_role(UserRole(name, grants))
+                draft.add_role(role)
                 _require_at_most(len(draft.roles) - len(BUILT_IN_ROLES), ROLES_MAX, "custom roles")
 
         return await self._change(create, deadline)
@@ -357,7 +371,7 @@ class Users:
         deadline: float,
     ) -> bool:
         """Grant privileges on databases, each a name, ALL_DATABASES or HOME_DATABASE."""
-        return await self._change_grants(_grants(privileges, databases).union, roles, deadline)
+        return await self.change_rules(_grants(privileges, databases), roles, deadline)
 
     async def revoke(
         self,
@@ -368,18 +382,43 @@ class Users:
     ) -> bool:
         """Remove exactly these grants. One on ALL_DATABASES is distinct from one on a name."""
         revoked = _grants(privileges, databases)
-        return await self._change_grants(lambda held: held - revoked, roles, deadline)
+        return await self.change_rules(revoked, roles, deadline, revokes=True)
 
-    async def _change_grants(
-        self, change: Callable[[set[Grant]], set[Grant]], roles: Sequence[str], deadline: float
+    async def change_rules(
+        self,
+        rules: Collection[Grant | Rule],
+        roles: Sequence[str],
+        deadline: float,
+        *,
+        revokes: bool = False,
     ) -> bool:
+        """Add grants and denials to roles, or remove exactly these."""
         if ADMIN in roles:
             raise InvalidRequest(f"The role {ADMIN} always has every privilege")
 
         def edit(draft: _Draft) -> None:
             for role in map(draft.role, roles):
-                grants = tuple(sorted(change(set(role.grants))))
-                draft.roles[role.name] = replace(role, grants=grants)
+                draft.roles[role.name] = role.changed(rules, revokes=revokes)
+
+        return await self._change(edit, deadline)
+
+    async def change_impersonation(
+        self,
+        users: Sequence[str] | None,
+        roles: Sequence[str],
+        deadline: float,
+        *,
+        revokes: bool = False,
+    ) -> bool:
+        """Grant or revoke the impersonation of ``users``. None stands for ``*``."""
+
+        def edit(draft: _Draft) -> None:
+            uids = (
+                {ALL_USERS} if users is None else {draft.user(name).effective_uid for name in users}
+            )
+            for role in map(draft.role, roles):
+                held = set(role.impersonates)
+                draft.set_targets(role, held - uids if revokes else held | uids)
 
         return await self._change(edit, deadline)
 
@@ -454,9 +493,12 @@ def _database_name(name: str) -> str:
     return name.lower()
 
 
+def database_scope(name: str) -> str:
+    """Return the stored form of a privilege's database. Raises InvalidRequest."""
+    return name if name in (ALL_DATABASES, HOME_DATABASE) else _database_name(name)
+
+
 def _grants(privileges: Sequence[Privilege], databases: Sequence[str]) -> set[Grant]:
     return {
-        Grant(name if name in (ALL_DATABASES, HOME_DATABASE) else _database_name(name), privilege)
-        for name in databases
-        for privilege in privileges
+        Grant(database_scope(name), privilege) for name in databases for privilege in privileges
     }

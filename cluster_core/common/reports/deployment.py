@@ -30,7 +30,12 @@ class Administration(Protocol):
     """Users, roles, privileges and databases, by the names that Cypher's parser gives."""
 
     async def execute(
-        self, command: str, arguments: Mapping[str, Any], client: ClientInfo, deadline: float
+        self,
+        command: str,
+        arguments: Mapping[str, Any],
+        client: ClientInfo,
+        deadline: float,
+        warn: Callable[[str], None],
     ) -> bool:
         """Execute an authorized command atomically. Return False if it changed nothing."""
         ...

@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 READ_COMMITTED: Final = 12
 """A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
 
+ROLE_RULES: Final = 12
+"""``UserRole.rules`` and ``impersonates``, which an older server would ignore and drop."""
+
 CLAIMS: Final = 11
 """Leaders hold claims (``txn/claims/``), and validate only the used parts of a node."""
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster_core.catalog.access.users import ALL_DATABASES, HOME_DATABASE, Users
+from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
-from cluster_core.common.security.principals import Privilege
 from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.coordinator.administration.databases import (
@@ -16,13 +15,13 @@ from cluster_core.coordinator.administration.databases import (
     create_database,
     drop_database,
 )
+from cluster_core.coordinator.administration.privileges import change_privilege, deny_privilege
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 
 __all__ = ["execute"]
 
 _Change = Callable[..., Awaitable[bool]]
-_SCOPES: Final = {"all": ALL_DATABASES, "home": HOME_DATABASE}
 _FLAGS: Final = frozenset(
     (
         "or_replace",
@@ -34,7 +33,9 @@ _FLAGS: Final = frozenset(
     )
 )
 """The arguments that keywords give. Any other may come from a parameter."""
-_LISTS: Final = frozenset(("roles", "users", "databases", "privileges"))
+_LISTS: Final = frozenset(
+    ("roles", "users", "databases", "privileges", "verbs", "elements", "names", "keys")
+)
 _NAME_SHOWN_MAX: Final = 64
 
 
@@ -59,21 +60,6 @@ def _alter_user(request: Request, removes_home: bool, **arguments: Any) -> Await
     return _of_user(Users.alter_user, request, **arguments)
 
 
-def _of_privileges(
-    method: _Change,
-    request: Request,
-    privileges: Sequence[Privilege],
-    roles: Sequence[str],
-    databases: Sequence[str] = (),
-    scope: str | None = None,
-) -> Awaitable[bool]:
-    for name in databases:
-        if name in _SCOPES.values():  # a parameter must not widen a grant
-            raise InvalidRequest(f"'{name}' is not a valid database name")
-    databases = databases if scope is None else [_SCOPES[scope]]
-    return method(request.catalog.users, privileges, databases, roles, request.deadline)
-
-
 _COMMANDS: Final = {
     "CREATE USER": _Command("create the specified user", partial(_of_user, Users.create_user)),
     "ALTER USER": _Command("alter the specified user", _alter_user),
@@ -85,8 +71,9 @@ _COMMANDS: Final = {
     "DROP ROLE": _Command("delete the specified role", partial(_of_role, Users.drop_role)),
     "GRANT ROLE": _Command("grant role", partial(_of_role, Users.grant_roles)),
     "REVOKE ROLE": _Command("revoke role", partial(_of_role, Users.revoke_roles)),
-    "GRANT PRIVILEGE": _Command("grant privilege", partial(_of_privileges, Users.grant)),
-    "REVOKE PRIVILEGE": _Command("revoke privilege", partial(_of_privileges, Users.revoke)),
+    "GRANT PRIVILEGE": _Command("grant privilege", change_privilege),
+    "DENY PRIVILEGE": _Command("deny privilege", deny_privilege),
+    "REVOKE PRIVILEGE": _Command("revoke privilege", partial(change_privilege, revokes=True)),
     "CREATE DATABASE": _Command("create the specified database", create_database),
     "ALTER DATABASE": _Command("alter the specified database", alter_database),
     "DROP DATABASE": _Command("delete the specified database", drop_database),

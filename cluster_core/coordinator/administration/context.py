@@ -32,3 +32,5 @@ class Request(NamedTuple):
     catalog: Catalog
     client: ClientInfo
     deadline: float
+    warn: Callable[[str], None] = lambda _description: None
+    """Adds a warning about lost privileges to the result of a command."""

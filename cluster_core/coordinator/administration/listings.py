@@ -5,12 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 from cluster_core.catalog.access.principals import Principals, key_principal
+from cluster_core.catalog.access.privilege_forms import Form, form_of_grant, forms_of
 from cluster_core.catalog.access.users import (
     ALL_DATABASES,
     HOME_DATABASE,
@@ -28,7 +29,7 @@ from cluster_core.catalog.credentials import (
     Role,
 )
 from cluster_core.common.reports.activity import DATABASE
-from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
+from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases
@@ -117,30 +118,8 @@ async def _roles(request: Request, only_populated: bool) -> list[Row]:
 # Privileges.
 
 
-class _Form(NamedTuple):
-    """How Neo4j writes and lists a privilege."""
-
-    words: str
-    target: str
-    action: str
-    resource: str
-    segments: Sequence[str]
-
-
-_ELEMENTS: Final = ("NODE(*)", "RELATIONSHIP(*)")
-_FORMS: Final[dict[Privilege, _Form]] = {
-    "access": _Form("ACCESS", "DATABASE", "access", "database", ["database"]),
-    "read": _Form("MATCH {*}", "GRAPH", "match", "all_properties", _ELEMENTS),
-    "write": _Form("WRITE", "GRAPH", "write", "graph", _ELEMENTS),
-    "index": _Form("INDEX MANAGEMENT", "DATABASE", "index", "database", ["database"]),
-    "constraint": _Form(
-        "CONSTRAINT MANAGEMENT", "DATABASE", "constraint", "database", ["database"]
-    ),
-}
-
-
 class _Held(NamedTuple):
-    grant: Grant
+    form: Form
     role: str
     user: str | None = None
 
@@ -155,16 +134,17 @@ def _names(given: Iterable[Any]) -> set[str]:
 
 async def _held_by_roles(request: Request, names: list[Any] | None = None) -> list[_Held]:
     wanted = None if names is None else _names(names)
-    roles = (await _credentials(request)).accounts.roles_by_name()
+    accounts = (await _credentials(request)).accounts
+    roles, user_names = accounts.roles_by_name(), accounts.user_names()
     chosen = sorted(roles if wanted is None else wanted.intersection(roles))
-    return [_Held(grant, role) for role in chosen for grant in roles[role].grants]
+    return [_Held(form, role) for role in chosen for form in forms_of(roles[role], user_names)]
 
 
 async def _held_by_users(request: Request, names: list[Any] | None = None) -> list[_Held]:
     own = await _own_principal(request)
     if names is None and not own.is_user:
         return [
-            _Held(Grant(database, privilege), own.roles[0], own.name)
+            _Held(form_of_grant(Grant(database, privilege)), own.roles[0], own.name)
             for database, held in sorted(own.privileges.items())
             for privilege in sorted(held)
         ]
@@ -172,13 +152,14 @@ async def _held_by_users(request: Request, names: list[Any] | None = None) -> li
     if not request.client.is_admin and not (own.is_user and wanted <= {own.name}):
         raise Forbidden("Permission denied: the privileges of another user require the role admin")
     accounts = (await _credentials(request)).accounts
-    grants = {role.name: role.grants for role in accounts.roles_by_name().values()}
+    roles, user_names = accounts.roles_by_name(), accounts.user_names()
     return [
-        _Held(grant, role, user.name)
+        _Held(form, role, user.name)
         for user in _sorted_users(accounts)
         if user.name in wanted
         for role in sorted(_roles_of(user))
-        for grant in grants.get(role, ())
+        if role in roles
+        for form in forms_of(roles[role], user_names)
     ]
 
 
@@ -188,30 +169,27 @@ _Holders: TypeAlias = Callable[..., Awaitable[list[_Held]]]
 async def _privileges(holders: _Holders, request: Request, *names: list[Any]) -> list[Row]:
     return [
         {
-            "access": "GRANTED",
+            "access": "DENIED" if form.is_denial else "GRANTED",
             "action": form.action,
             "resource": form.resource,
-            "graph": "HOME" if grant.database == HOME_DATABASE else grant.database,
+            "graph": "HOME" if form.database == HOME_DATABASE else form.database,
             "segment": segment,
             "role": role,
             "immutable": False,
             "user": user,
         }
-        for grant, role, user in await holders(request, *names)
-        for form in [_FORMS[grant.privilege]]
+        for form, role, user in await holders(request, *names)
         for segment in form.segments
     ]
 
 
 def _command(verb: str, held: _Held) -> str:
     """The commands of a user have the parameter ``$role``, to give another role the same grants."""
-    form, database = _FORMS[held.grant.privilege], held.grant.database
-    scopes = {ALL_DATABASES: f"{form.target} *", HOME_DATABASE: f"HOME {form.target}"}
-    scope = scopes.get(database, f"{form.target} `{database}`")
+    form = held.form
     role = f"`{held.role}`" if held.user is None else "$role"
     if verb == "GRANT":
-        return f"GRANT {form.words} ON {scope} TO {role}"
-    return f"REVOKE GRANT {form.words} ON {scope} FROM {role}"
+        return f"{form.verb} {form.text} TO {role}"
+    return f"REVOKE {form.verb} {form.text} FROM {role}"
 
 
 async def _commands(holders: _Holders, request: Request, verb: str, *names: list[Any]) -> list[Row]:

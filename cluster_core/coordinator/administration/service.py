@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from cluster_core.common.reports.activity import ClientInfo
@@ -18,9 +18,14 @@ class CatalogAdministration:
         self._catalog = catalog
 
     async def execute(
-        self, command: str, arguments: Mapping[str, Any], client: ClientInfo, deadline: float
+        self,
+        command: str,
+        arguments: Mapping[str, Any],
+        client: ClientInfo,
+        deadline: float,
+        warn: Callable[[str], None],
     ) -> bool:
-        return await execute(command, arguments, Request(self._catalog, client, deadline))
+        return await execute(command, arguments, Request(self._catalog, client, deadline, warn))
 
     async def show(
         self, subject: str, arguments: Sequence[Any], client: ClientInfo, deadline: float

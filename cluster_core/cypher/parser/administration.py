@@ -6,7 +6,7 @@ becomes the subject and the arguments of a listing (``procedures/administration.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import product
 from typing import Final, TypeAlias
@@ -187,9 +187,15 @@ def _assignment(parser: TokenStream, preposition: str) -> _Arguments:
 # Privileges.
 
 _TOO_FINE: Final = (
-    "only these privileges exist, each for whole databases: ACCESS, INDEX MANAGEMENT, "
-    "CONSTRAINT MANAGEMENT and ALL ON DATABASE, and MATCH {*}, WRITE and ALL ON GRAPH"
+    "only these privileges exist: ACCESS, INDEX MANAGEMENT, CONSTRAINT MANAGEMENT and ALL ON "
+    "DATABASE, and WRITE and ALL ON GRAPH, each for whole databases; TRAVERSE, READ and MATCH ON "
+    "GRAPH, by label, type and property key; and IMPERSONATE ON DBMS"
 )
+_NOT_DENIED: Final = (
+    "DENY is supported only for TRAVERSE, READ and MATCH: otherwise a user may do only what a role "
+    "is granted, so revoke that instead"
+)
+_ELEMENTS: Final = {"NODE": ["nodes"], "RELATIONSHIP": ["edges"], "ELEMENT": ["nodes", "edges"]}
 _PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
     (phrase, target): privileges
     for target, privileges, phrases in (
@@ -202,7 +208,6 @@ _PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
             ("access", "index", "constraint"),
             ["ALL", "ALL PRIVILEGES", "ALL DATABASE PRIVILEGES"],
         ),
-        ("GRAPH", ("read",), ["MATCH { * }"]),
         ("GRAPH", ("write",), ["WRITE"]),
         ("GRAPH", ("read", "write"), ["ALL", "ALL PRIVILEGES", "ALL GRAPH PRIVILEGES"]),
     )
@@ -211,7 +216,62 @@ _PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
 """The privileges that the words before ``ON`` stand for, with the kind of target after it."""
 
 
-def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
+def _privilege(parser: TokenStream, preposition: str, verbs: Sequence[str]) -> _Arguments:
+    """``verbs`` tell if it is about grants, denials, or both, as a plain ``REVOKE`` is."""
+    if parser.key in ("TRAVERSE", "READ", "MATCH"):
+        arguments = _read_privilege(parser) | {"verbs": _constants(verbs)}
+    elif "GRANT" not in verbs:
+        raise _unsupported(parser, _NOT_DENIED)
+    elif parser.accept("IMPERSONATE"):
+        arguments = _impersonation(parser)
+    else:
+        arguments = _database_privilege(parser)
+    if parser.key.removesuffix("S") in (*_ELEMENTS, "FOR"):
+        raise _unsupported(parser, _TOO_FINE)
+    parser.expect(preposition)
+    return arguments | {"roles": _names(parser)}
+
+
+def _read_privilege(parser: TokenStream) -> _Arguments:
+    action, keys, names = parser.take().key.lower(), [""], [""]
+    if action != "traverse":
+        parser.expect("{")
+        keys = _names_or_all(parser, "a property key")
+        parser.expect("}")
+    parser.expect("ON")
+    is_home = parser.accept("HOME")
+    if not _accept_noun(parser, "GRAPH"):
+        raise _unsupported(parser, _TOO_FINE)
+    scope = _scope(parser, is_home=is_home)
+    if elements := _ELEMENTS.get(parser.key.removesuffix("S")):
+        parser.take()
+        names = _names_or_all(parser, "a label, a type")
+        parser.accept("(", "*", ")")
+    return scope | {
+        "action": Constant(action),
+        "elements": _constants(elements or _ELEMENTS["ELEMENT"]),
+        "names": _constants(names),
+        "keys": _constants(keys),
+    }
+
+
+def _names_or_all(parser: TokenStream, what: str) -> list[str]:
+    """``*`` becomes the empty name, because a backticked asterisk is an ordinary one."""
+    if parser.accept("*"):
+        return [""]
+    return parser.separated(lambda: parser.whole(parser.name(f"{what} or `*`")))
+
+
+def _impersonation(parser: TokenStream) -> _Arguments:
+    arguments: _Arguments = {"scope": Constant("dbms")}
+    if not parser.accept("(", "*", ")") and parser.accept("("):
+        arguments["users"] = _names(parser)
+        parser.expect(")")
+    parser.expect("ON", "DBMS")
+    return arguments
+
+
+def _database_privilege(parser: TokenStream) -> _Arguments:
     too_fine, words = _unsupported(parser, _TOO_FINE), []
     while parser.key not in ("ON", END):
         words.append(parser.take().key)
@@ -222,19 +282,17 @@ def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
     if privileges is None:
         raise too_fine
     parser.take()
-    arguments: _Arguments = {"privileges": ListOf([Constant(name) for name in privileges])}
+    return _scope(parser, is_home=is_home) | {"privileges": _constants(privileges)}
+
+
+def _scope(parser: TokenStream, *, is_home: bool) -> _Arguments:
     if is_home or parser.accept("*"):
-        arguments["scope"] = Constant("home" if is_home else "all")
-    else:
-        arguments["databases"] = _names(parser, _database)
-    if privileges == ("read",) and (
-        parser.accept("ELEMENT", "*") or parser.accept("ELEMENTS", "*")
-    ):
-        parser.accept("(", "*", ")")
-    if parser.key.removesuffix("S") in ("ELEMENT", "NODE", "RELATIONSHIP", "FOR"):
-        raise _unsupported(parser, _TOO_FINE)
-    parser.expect(preposition)
-    return arguments | {"roles": _names(parser)}
+        return {"scope": Constant("home" if is_home else "all")}
+    return {"databases": _names(parser, _database)}
+
+
+def _constants(texts: Sequence[str]) -> Expression:
+    return ListOf([Constant(text) for text in texts])
 
 
 # Databases.
@@ -320,10 +378,13 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     "REVOKE ROLE": dict.fromkeys(
         ("REVOKE ROLE", "REVOKE ROLES"), partial(_assignment, preposition="FROM")
     ),
-    "GRANT PRIVILEGE": {"GRANT": partial(_privilege, preposition="TO")},
-    "REVOKE PRIVILEGE": dict.fromkeys(
-        ("REVOKE", "REVOKE GRANT"), partial(_privilege, preposition="FROM")
-    ),
+    "GRANT PRIVILEGE": {"GRANT": partial(_privilege, preposition="TO", verbs=["GRANT"])},
+    "DENY PRIVILEGE": {"DENY": partial(_privilege, preposition="TO", verbs=["DENY"])},
+    "REVOKE PRIVILEGE": {
+        "REVOKE": partial(_privilege, preposition="FROM", verbs=["GRANT", "DENY"]),
+        "REVOKE GRANT": partial(_privilege, preposition="FROM", verbs=["GRANT"]),
+        "REVOKE DENY": partial(_privilege, preposition="FROM", verbs=["DENY"]),
+    },
     "CREATE DATABASE": {
         "CREATE DATABASE": _create_database,
         "CREATE OR REPLACE DATABASE": partial(_create_database, replace=True),
@@ -341,12 +402,8 @@ _REFUSALS: Final = {
         *product(_VERBS, ("COMPOSITE DATABASE",)),
         *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),
     ),
-    "DENY is not supported: a user may do only what a role is granted, so revoke that instead": (
-        ("DENY",),
-        ("REVOKE", "DENY"),
-    ),
     "immutable privileges and roles are not supported": (
-        *product(("GRANT", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
+        *product(("GRANT", "DENY", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
     ),
     _TOO_FINE: (*product(("SHOW SUPPORTED",), ("PRIVILEGE", "PRIVILEGES")),),
     "servers are managed with the `kotoba` command, not with Cypher": (

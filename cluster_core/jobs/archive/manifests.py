@@ -8,6 +8,9 @@ A backup of ``neo4j`` alone has format 1. Any other has format 2, which earlier 
 consists of *parts*. A part is a full backup or an increment of one database. A database that is new
 to a chain has two parts in one increment: its earliest state, and the changes since.
 
+A backup in which a role has rules, if only in the history, has format 3. Its layout is that of
+format 2. Releases that would ignore the denials refuse it.
+
 Outside the history, timestamps, CIDs and hashes are text in the files, and numbers or bytes in
 memory.
 """
@@ -21,7 +24,7 @@ import msgspec
 from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import astuple, replace
 
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, User
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, User, UserRole
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
@@ -54,6 +57,7 @@ MANIFEST_BYTES_MAX: Final = 32 << 20
 """Enough for half a million segments, or more than two billion rows."""
 
 FORMAT_WITH_PARTS: Final = 2
+FORMAT_WITH_RULES: Final = 3
 
 CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 
@@ -153,7 +157,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     api_keys: tuple[ArchivedKey, ...] = ()
     accounts: Accounts = NO_ACCOUNTS
     parts: tuple[Manifest, ...] = ()
-    """Empty in format 1. Otherwise the partitions, segments and rows above are those of all."""
+    """Empty for ``neo4j`` alone. Otherwise the partitions, segments and rows are those of all."""
     database: str = DEFAULT_NAME
     stored_in: Span | None = None
     """For a part: the backup whose folder has its segments."""
@@ -169,8 +173,15 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return self.recorded_level or implied
 
     @property
+    def has_rules(self) -> bool:
+        changes = self.history.credentials if self.history else ()
+        return self.accounts.has_rules or any(
+            change.replaced.accounts.has_rules for change in changes
+        )
+
+    @property
     def contents(self) -> tuple[Manifest, ...]:
-        """The parts. A backup of format 1 is its own only part."""
+        """The parts. A backup of ``neo4j`` alone is its own only part."""
         return self.parts or (self,)
 
     @property
@@ -277,7 +288,7 @@ def encode_job(span: Span) -> bytes:
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Encode ``backup.json``."""
-    if manifest.parts:
+    if manifest.parts or manifest.has_rules:
         return _encode_with_parts(manifest)
     backup = _ManifestFile(
         FORMAT,
@@ -293,7 +304,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
     )
     if manifest.accounts != NO_ACCOUNTS:
         backup.accounts = manifest.accounts
-        backup.accounts_sha256 = _seal_of_field(_without_uids(manifest.accounts))
+        backup.accounts_sha256 = _seal_of_field(_as_sealed(manifest.accounts))
     backup.sha256 = _seal(backup)
     return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
 
@@ -310,11 +321,12 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
             [f"{total:064x}" for total in part.sums],
             [cid_text(page) for page in part.pages],
         )
-        for part in manifest.parts
+        for part in manifest.contents
     ]
     span = manifest.span
+    format_ = FORMAT_WITH_RULES if manifest.has_rules else FORMAT_WITH_PARTS
     backup = _FileWithParts(
-        FORMAT_WITH_PARTS, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
+        format_, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
     backup.sha256 = _seal_with_parts(backup)
     return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
@@ -349,10 +361,10 @@ def decode_manifest(content: bytes) -> Manifest:
     try:
         if format_ == FORMAT:
             manifest = _decode_plain(_read(content, _ManifestFile))
-        elif format_ == FORMAT_WITH_PARTS:
+        elif format_ in (FORMAT_WITH_PARTS, FORMAT_WITH_RULES):
             manifest = _decode_with_parts(_read(content, _FileWithParts))
         else:
-            known = f"this program reads {FORMAT} and {FORMAT_WITH_PARTS}"
+            known = f"this program reads {FORMAT} to {FORMAT_WITH_RULES}"
             raise BackupDamaged(f"backup.json has format {format_}, and {known}")
         for key in manifest.api_keys:
             parse_timestamp(key.created_at, where="created_at")
@@ -364,7 +376,7 @@ def decode_manifest(content: bytes) -> Manifest:
 
 def _decode_plain(backup: _ManifestFile) -> Manifest:
     accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
-    sealed = UNSET if backup.accounts is UNSET else _without_uids(accounts)
+    sealed = UNSET if backup.accounts is UNSET else _as_sealed(accounts)
     seals = _seal(backup), _seal_of_field(sealed)
     _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
     part = _contents(backup.cluster, backup)
@@ -432,14 +444,24 @@ def _seal(backup: _ManifestFile) -> str:
 
 
 def _seal_with_parts(backup: _FileWithParts) -> str:
-    sealed = _extended(replace(backup, sha256="", accounts=_without_uids(backup.accounts)))
+    sealed = _extended(replace(backup, sha256="", accounts=_as_sealed(backup.accounts)))
     return digest_of(msgspec.json.encode(sealed)).hex()
 
 
-def _without_uids(accounts: Accounts) -> Accounts:
-    """Return a value that is encoded as earlier releases encode these accounts."""
-    width = User.__struct_fields__.index("uid")
-    return replace(accounts, users=tuple(astuple(user)[:width] for user in accounts.users))
+def _as_sealed(accounts: Accounts) -> Accounts:
+    """Return a value that is encoded as earlier releases encode these accounts.
+
+    They read no manifest with rules, so its hash covers everything.
+    """
+    if accounts.has_rules:
+        return accounts
+    user_width = User.__struct_fields__.index("uid")
+    role_width = UserRole.__struct_fields__.index("rules")
+    return replace(
+        accounts,
+        users=tuple(astuple(user)[:user_width] for user in accounts.users),
+        roles=tuple(astuple(role)[:role_width] for role in accounts.roles),
+    )
 
 
 def _seal_of_field(value: object) -> str | UnsetType:

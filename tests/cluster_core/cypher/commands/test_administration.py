@@ -140,12 +140,12 @@ async def test_a_command_in_a_transaction_outlasts_its_rollback(node):
         "GRANT IMMUTABLE ACCESS ON DATABASE * TO r",
         "REVOKE GRANT IMMUTABLE ACCESS ON DATABASE * FROM r",
         "CREATE IMMUTABLE ROLE r",
-        "GRANT TRAVERSE ON GRAPH * TO r",
-        "GRANT READ {*} ON GRAPH * TO r",
-        "GRANT MATCH {name} ON GRAPH * TO r",
-        "GRANT MATCH {*} ON GRAPH * NODES Person TO r",
-        "GRANT MATCH {*} ON GRAPH * NODES * TO r",
-        "GRANT MATCH {*} ON GRAPH * ELEMENTS A TO r",
+        "DENY ACCESS ON DATABASE * TO r",
+        "DENY ALL ON GRAPH * TO r",
+        "DENY IMPERSONATE (a) ON DBMS TO r",
+        "DENY IMMUTABLE TRAVERSE ON GRAPH * TO r",
+        "DENY READ {a} ON GRAPH * FOR (n) WHERE n.secret TO r",
+        "GRANT TRAVERSE ON DATABASE * TO r",
         "GRANT MATCH {*} ON GRAPH a FOR (n) WHERE n.open TO r",
         "REVOKE WRITE ON GRAPH * RELATIONSHIPS KNOWS FROM r",
         "GRANT CREATE INDEX ON DATABASE * TO r",
@@ -157,7 +157,7 @@ async def test_a_command_in_a_transaction_outlasts_its_rollback(node):
         "ALTER USER a REMOVE AUTH 'native'",
     ],
 )
-def test_what_is_finer_than_a_database_is_refused(command):
+def test_an_unsupported_privilege_is_refused(command):
     with pytest.raises(CypherError) as caught:
         parse(command)
     assert caught.value.reason == "UnsupportedFeature"

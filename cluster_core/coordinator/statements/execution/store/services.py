@@ -13,7 +13,7 @@ from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
-from cluster_core.cypher.notifications import unreachable_servers
+from cluster_core.cypher.notifications import lost_privileges, unreachable_servers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest
@@ -44,7 +44,11 @@ class StoreServices(StoreBase):
 
     async def administer(self, command: str, arguments: Mapping[str, Datum]) -> bool:
         administration, deadline = self.deployment().administration, self.snapshot_reader.deadline
-        return await administration.execute(command, arguments, self.client(), deadline)
+
+        def warn(description: str) -> None:
+            self.warning = lost_privileges(description)
+
+        return await administration.execute(command, arguments, self.client(), deadline, warn)
 
     async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
         self._begin_unrepeatable()  # a replay has no client
