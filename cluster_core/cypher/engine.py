@@ -211,10 +211,12 @@ def _privileges(info: StatementInfo, mode: str) -> set[str]:
     needs a database."""
     privileges = {"access"} if info.privileges is None else set(info.privileges)
     if info.graphs:
-        privileges |= {"access", "read"}
+        privileges |= {"access", "match"}
     if info.has_updates or info.reads_files:
         privileges |= {"access", "write"}
-    return privileges & {"access", "read"} if mode == "explain" else privileges
+    if mode == "profile" and "match" in privileges:  # its counters include hidden data
+        privileges.add("read")
+    return privileges & {"access", "match", "read"} if mode == "explain" else privileges
 
 
 async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
@@ -461,7 +463,9 @@ class _QueryProgram:
         plan = await self._plan(stats)
         overlaid = await self._overlaid(store, stats, plan)
         if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
-            may_scatter = store.is_sharded and not store.wants_overlay(math.inf)
+            may_scatter = store.is_sharded and not (
+                store.is_restricted or store.wants_overlay(math.inf)
+            )
             split = self._split_at(cost + plan.spared_cost) if may_scatter else None
             if split and self.sites:
                 return None
@@ -663,7 +667,7 @@ class _QueryProgram:
         overlaid: tuple[int, ...] = (),
     ) -> Plan:
         """Return a plan for these statistics: the same object until it is stale."""
-        key = cached, split is None, stats and bool(stats.nodes), overlaid
+        key = cached, split is None, stats and (bool(stats.nodes), stats.is_restricted), overlaid
         planned = self._planned.get(key)
         if planned is None or planned[0].accepted != stats:
             work = partial(plan_statement, self._query, self._info, self.text)

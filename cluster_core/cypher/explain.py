@@ -16,7 +16,7 @@ from cluster_core.cypher.runtime.context import PieceUsage, ResourceUsage
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline
 from cluster_core.cypher.statements import Execution, PlanStep
 
-__all__ = ["encoded_steps", "explained", "outline_of"]
+__all__ = ["encoded_steps", "explained", "outline_of", "with_zero_estimates"]
 
 DEPTH_MAX: Final = 100
 """Clients walk the tree recursively, so the first operators of a longer pipeline are omitted."""
@@ -88,6 +88,11 @@ def _without_estimates(steps: Sequence[PlanStep]) -> list[PlanStep]:
         replace(step, estimated_rows=None, children=_without_estimates(step.children))
         for step in steps
     ]
+
+
+def with_zero_estimates(step: PlanStep) -> PlanStep:
+    """Return a plan for a restricted user. The estimates count hidden data."""
+    return replace(step, estimated_rows=0.0, children=list(map(with_zero_estimates, step.children)))
 
 
 def _fetched(name: str, traffic: Traffic | None) -> list[PlanStep]:

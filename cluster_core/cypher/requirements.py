@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import Final, Literal, NamedTuple
 
 from cluster_core.common.reports.activity import SYSTEM_DATABASE
-from cluster_core.common.security.principals import PRIVILEGES, Principal, Privilege
+from cluster_core.common.security.principals import PRIVILEGES, Permission, Principal
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 
@@ -22,16 +22,17 @@ OWN_PASSWORD: Final = "ALTER CURRENT USER"
 
 _GRANTS: Final = {
     "access": "ACCESS ON DATABASE",
+    "match": "MATCH {*} ON GRAPH",
     "read": "MATCH {*} ON GRAPH",
     "write": "WRITE ON GRAPH",
     "index": "INDEX MANAGEMENT ON DATABASE",
     "constraint": "CONSTRAINT MANAGEMENT ON DATABASE",
 }
-_KEY_ROLES: Final = {"access": "reader", "read": "reader", "write": "writer"}
+_KEY_ROLES: Final = {"access": "reader", "match": "reader", "read": "reader", "write": "writer"}
 
 
 class Requirements(NamedTuple):
-    privileges: tuple[Privilege | Literal["admin"], ...] = ("access",)
+    privileges: tuple[Permission | Literal["admin"], ...] = ("access",)
     """In the order in which they are checked, so that a lack of access is reported first."""
     use: str | None = None
     """The database in a leading ``USE``."""
@@ -44,7 +45,11 @@ class Requirements(NamedTuple):
 
     @classmethod
     def of(cls, privileges: Collection[str]) -> Requirements:
-        ordered = tuple(name for name in PRIVILEGES if name in privileges)
+        """``match`` suffices only for a statement that needs nothing else of the graph."""
+        if set(privileges) == {"access", "match"}:
+            return cls(("access", "match"))
+        needed = {"read" if name == "match" else name for name in privileges}
+        ordered = tuple(name for name in PRIVILEGES if name in needed)
         return cls((*ordered, ADMIN) if ADMIN in privileges else ordered)
 
     @property
@@ -80,6 +85,11 @@ class Requirements(NamedTuple):
 
 
 def _refusal(principal: Principal, privilege: str, database: str) -> str:
+    if privilege != ADMIN and principal.policy_on(database) is not None:
+        return (
+            f"Permission denied: your user may read only a part of `{database}`, and so cannot "
+            "write, change the schema, use PROFILE, or call a procedure that reads the whole graph"
+        )
     if privilege == ADMIN:
         needed = "the role admin"
     elif principal.is_user:

@@ -222,6 +222,8 @@ class GraphStatistics(NamedTuple):
     """
     epoch: object = None
     """Identifies the source of the samples. No plan is kept from one epoch to another."""
+    is_restricted: bool = False
+    """No estimate may depend on a value: the plan would tell whether hidden data has it."""
 
 
 class BatchOutcome(NamedTuple):
@@ -240,6 +242,11 @@ BatchWork = Callable[["Store"], Awaitable[list[list[Datum]]]]
 
 class Reads(Protocol):
     """Reads of the graph. Lookups return loaded elements, and expansions unloaded ones."""
+
+    @property
+    def is_restricted(self) -> bool:
+        """True if a read policy hides a part of the graph."""
+        ...
 
     @property
     def scanned(self) -> int:

@@ -177,7 +177,7 @@ class CypherApi(FacadeBase):
         """
         node = self.node
         if uses_graph and name == DATABASE:
-            return node.default.statements
+            return _for_client(node.default.statements, name, client)
         info = node.database_catalog.find(name)
         if uses_graph:
             if info is None:
@@ -188,7 +188,7 @@ class CypherApi(FacadeBase):
             or not (client is None or client.principal.may("access", name))
         ):
             return node.default.statements.of_system
-        return self._opened(info).statements
+        return _for_client(self._opened(info).statements, name, client)
 
     def _cypher_deadline(self, timeout_ms: int | None) -> float:
         limits = self.config.limits
@@ -230,3 +230,8 @@ class CypherApi(FacadeBase):
     def _covers(self, transaction: str) -> bool:
         selected = self._selected
         return selected is None or database_of_transaction(transaction) == selected.name
+
+
+def _for_client(statements: Statements, database: str, client: ClientInfo | None) -> Statements:
+    policy = client.principal.policy_on(database) if client and client.principal.policies else None
+    return statements if policy is None else statements.restricted_to(policy)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from cluster_core.common.reports.activity import ClientInfo
-from cluster_core.common.security.principals import Privilege
+from cluster_core.common.security.principals import Permission
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph
@@ -33,7 +33,7 @@ class _Entry:
     """In seconds of wall time, for the client's information."""
     is_read_only: bool
     is_busy: bool = False
-    used: set[tuple[Privilege, str]] = field(default_factory=set)
+    used: set[tuple[Permission, str]] = field(default_factory=set)
     """The privileges that its statements needed."""
 
 
@@ -76,7 +76,7 @@ class OpenTransactions:
 
     @contextmanager
     def using(
-        self, id: str, client: ClientInfo, used: Iterable[tuple[Privilege, str]] = ()
+        self, id: str, client: ClientInfo, used: Iterable[tuple[Permission, str]] = ()
     ) -> Iterator[CypherTransaction]:
         """Lend a transaction to one request, and roll it back if that fails.
 

@@ -45,6 +45,7 @@ async def key_lists(
 
     ``describe`` makes another list than the keys from a row's properties. The rows must be local.
     """
+    assert view.policy is None, "all users share the column"
     column = view.generation.derived_now(
         (table, describe or _KeyColumn), partial(_KeyColumn, table.capacity)
     )

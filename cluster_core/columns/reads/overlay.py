@@ -12,23 +12,20 @@ from __future__ import annotations
 
 from collections.abc import (
     AsyncGenerator,
-    Awaitable,
-    Callable,
     Collection,
-    Hashable,
     Iterator,
 )
 from contextlib import aclosing, closing
 from copy import copy
 from functools import partial
 from itertools import compress
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import numpy as np
 
 from cluster_core.columns.files.data_file import CacheFailed
-from cluster_core.columns.generation import Sized
 from cluster_core.columns.primitives.arrays import EMPTY, Array, compute, distinct
+from cluster_core.columns.reads.layered import LayeredView
 from cluster_core.columns.reads.overlay_tables import Change, OverlayGeneration, OverlayTable
 from cluster_core.columns.reads.traversal import edge_numbers
 from cluster_core.columns.reads.view import Gathered, GraphView, values_in
@@ -41,20 +38,17 @@ from cluster_core.graph.model.entities import Vertex
 
 __all__ = ["OverlayView"]
 
-S = TypeVar("S", bound=Sized)
-
 _STEP_ROWS: Final = 1_000
 _ROW_WORK: Final = 2
 _OWN_KEYS: Final = 1 << 40
 """The first index key of the strings that only own rows have. It is above all dictionary codes."""
 
 
-class OverlayView(GraphView):
+class OverlayView(LayeredView):
     """``snapshot`` with the changes of its transaction. Create it with :meth:`of`."""
 
     def __init__(self, snapshot: GraphView, generation: OverlayGeneration) -> None:
-        super().__init__(generation, snapshot.timestamp, (), snapshot.spend, None)
-        self._snapshot, self.reads, self.gathered = snapshot, snapshot.reads, snapshot.gathered
+        super().__init__(snapshot, generation)
         self._entries_of: dict[tuple[Table, str], Array] = {}
 
     @classmethod
@@ -81,22 +75,6 @@ class OverlayView(GraphView):
             generation.add_edges(changes, await _edge_numbers(snapshot, changes, ends), ends)
             await snapshot.spend(_ROW_WORK * len(changes))
         return cls(snapshot, generation)
-
-    @property
-    def snapshot(self) -> GraphView:
-        return self._snapshot
-
-    def close(self) -> None:
-        self.scanned += self._snapshot.scanned
-        self._snapshot.close()
-        super().close()
-
-    async def hold(self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
-        return await self._snapshot.hold(key, make)
-
-    async def begin_streaming(self) -> None:
-        await self._snapshot.begin_streaming()
-        self.is_streaming = True
 
     def own_elements(self, table: Table, numbers: Array) -> Iterator[tuple[int, object]]:
         chosen, places = (table := _overlaid(table)).find_changes(numbers)
@@ -170,9 +148,6 @@ class OverlayView(GraphView):
         return await self._snapshot.records(numbers, bytes_max)
 
     # Value indexes.
-
-    def probe_index(self, table: Table, labels: tuple[str, ...], name: str) -> bool:
-        return self._snapshot.probe_index(table.shared, labels, name)
 
     async def index(
         self,

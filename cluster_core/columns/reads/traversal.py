@@ -89,7 +89,7 @@ class _Lists(NamedTuple):
     kind: int | None
     outward: bool
     has_invisible: bool
-    """Some edges may not exist at the view's timestamp."""
+    """Some edges may not exist at the view's timestamp, or be hidden."""
     skips_loops: bool
     """Self-loops are left to the lists of the other direction."""
 
@@ -113,16 +113,20 @@ class Traversal:
     ) -> Traversal:
         """``with_edges`` keeps the ids and the ends of the edges resident too."""
         generation, edges, lists = view.generation, view.edges, []
-        if with_edges:
+        if with_edges or view.hides_edges:
             await view.hold_edges(types)
         kinds = edges.kinds.of_types(types)
         for outward in SIDES[direction]:
             for kind in kinds:
                 has_loops = bool(generation.looped) if kind is None else kind in generation.looped
                 skips_loops = has_loops and direction == "both" and not outward
-                if (base := await _adjacency(view, kind, outward)).count:
-                    has_deleted = bool(edges.left) if kind is None else kind in edges.left
-                    lists.append(_Lists(base, kind, outward, has_deleted, skips_loops))
+                base = await _adjacency(view, kind, outward)
+                has_invisible = bool(edges.left) if kind is None else kind in edges.left
+                if view.hides_edges and base.count:
+                    visible = await view.without_hidden(base, kind, outward)
+                    base, has_invisible = visible or base, has_invisible or visible is None
+                if base.count:
+                    lists.append(_Lists(base, kind, outward, has_invisible, skips_loops))
                 if len((postings := generation.new_edges(kind, outward)).keys):
                     recent = _Recent(generation, postings, outward)
                     lists.append(_Lists(recent, kind, outward, True, skips_loops))
@@ -303,7 +307,7 @@ class Traversal:
                 kept = np.ones(len(edges), np.bool_)
                 if isinstance(lists.adjacency, _Recent):
                     kept &= lists.adjacency.fars(places) == hops.fars
-                if lists.has_invisible:
+                if lists.has_invisible or view.hides_edges:  # the index of pairs has all edges
                     kept &= view.exist(view.edges, edges)
                 if lists.skips_loops:
                     kept &= hops.fars != nears.take(owners)

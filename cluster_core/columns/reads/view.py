@@ -51,6 +51,7 @@ from cluster_core.columns.reads.scan_order import (
     merged,
 )
 from cluster_core.columns.shard import Gatherer, Traffic
+from cluster_core.columns.tables.adjacency import Adjacency
 from cluster_core.columns.tables.properties import (
     STRING,
     TEXT,
@@ -61,6 +62,7 @@ from cluster_core.columns.tables.properties import (
 )
 from cluster_core.columns.tables.table import Table
 from cluster_core.columns.tables.value_index import IndexPart, ValueIndex
+from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.records import decode_records
@@ -110,6 +112,9 @@ class GraphView:
 
     gathered: Traffic | None = None
     """The responses to its gathers, if it has a gatherer."""
+    policy: ReadPolicy | None = None
+    """Set for a restricted user. The tables and :attr:`snapshot` ignore it (``restricted.py``)."""
+    hides_edges = False
     _foreign: ForeignRows
 
     def __init__(
@@ -157,8 +162,18 @@ class GraphView:
 
     @property
     def snapshot(self) -> GraphView:
-        """This view without the changes of its transaction (``overlay.py``)."""
+        """This view without its policy, or the changes of its transaction (``layered.py``)."""
         return self
+
+    def alters(self, table: Table, numbers: Array, keys: Collection[str] | None) -> bool:
+        """Return True if :attr:`snapshot` may differ in these properties, or with None in any."""
+        return any(self.own_elements(table, numbers))
+
+    async def without_hidden(
+        self, lists: Adjacency, kind: int | None, outward: bool
+    ) -> Adjacency | None:
+        """Return the visible part of the base's lists, or None if each edge needs :meth:`exist`."""
+        return lists
 
     def own_elements(self, table: Table, numbers: Array) -> Iterator[tuple[int, object]]:
         """Yield the index and the object of each entity that the transaction has changed."""
@@ -330,6 +345,10 @@ class GraphView:
             changed = changed[(changed < table.base_end) & wanted.take(table.kind.take(changed))]
             count -= len(changed) - len(self._of_kinds(table, changed, wanted))
         return count + len(self._newcomers(table, wanted))
+
+    async def counted(self, table: Table, labels: Sequence[str]) -> int:
+        """Like :meth:`count`, also for edges whose ends may be hidden."""
+        return self.count(table, labels)
 
     def _newcomers(self, table: Table, wanted: Array) -> Array:
         """Return the entities that have a wanted kind, but not in the base."""

@@ -54,6 +54,15 @@ class Adjacency:
         counts = np.bincount(nears - low, minlength=int(nears[-1]) - low + 2)
         return [bounds, edges, fars, np.concatenate([[0], counts.cumsum()]).astype(np.int32), EMPTY]
 
+    def of_edges(self, mask: Array) -> Adjacency:
+        """Return the lists of some edges, given a flag for each from the first on."""
+        edges = self.edges(np.arange(self.count))
+        kept = mask.take(edges - self._first_edge)
+        offsets = np.concatenate([[0], kept.cumsum()]).take(self._offsets).astype(np.int32)
+        nears = self._nears[kept] if len(self._nears) else EMPTY
+        bounds = np.array([self._low, self._first_edge])
+        return Adjacency([bounds, edges[kept].astype(np.int32), self._fars[kept], offsets, nears])
+
     def ranges(self, vertices: Array) -> tuple[Array, Array]:
         """Return the first place and the degree of each vertex."""
         if not len(self._offsets):

@@ -96,6 +96,12 @@ class Usage:
         self.scanned_earlier += self.scanned
         self.scanned = self.rows = 0
 
+    def forget_reads(self) -> None:
+        """Drop the counters and estimates, which include data that a read policy hides."""
+        self.scanned = self.scanned_earlier = 0
+        self.plan = b""
+        self.scans.clear()
+
     def tally_of(self, candidate: IndexCandidate) -> ScanTally | None:
         if candidate not in self.scans and len(self.scans) < CANDIDATES_MAX:
             self.scans[candidate] = ScanTally()

@@ -14,12 +14,15 @@ __all__ = [
     "PRIVILEGES",
     "UNRESTRICTED",
     "USER_PREFIX",
+    "Permission",
     "Principal",
     "Privilege",
 ]
 
 Privilege = Literal["access", "read", "write", "index", "constraint"]
 PRIVILEGES: Final[tuple[Privilege, ...]] = get_args(Privilege)
+Permission = Privilege | Literal["match"]
+"""``match`` is never stored. It follows from ``read``, or from a read policy."""
 
 ALL_DATABASES: Final = "*"
 DEFAULT_HOME: Final = "neo4j"
@@ -57,11 +60,13 @@ class Principal:
         """A key's name, so that a retry survives key rotation. No such name has a user's colon."""
         return (self.uid or self.id) if self.is_user else self.name
 
-    def may(self, privilege: Privilege, database: str) -> bool:
+    def may(self, privilege: Permission, database: str) -> bool:
         """Return True if the principal has ``privilege`` on ``database``, a lower-case name."""
         held = self.privileges.get(database)
         if held is None:
             held = self.privileges.get(ALL_DATABASES, frozenset())
+        if privilege == "match":
+            return "read" in held or self.policy_on(database) is not None
         return privilege in held
 
     def policy_on(self, database: str) -> ReadPolicy | None:
@@ -70,7 +75,7 @@ class Principal:
 
     def may_match(self, database: str) -> bool:
         """Return True if the principal may read ``database``, wholly or under a policy."""
-        return self.may("read", database) or self.policy_on(database) is not None
+        return self.may("match", database)
 
     def sees(self, database: str) -> bool:
         """Return True if the principal may learn that ``database`` exists, and how it fares."""

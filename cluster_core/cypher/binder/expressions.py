@@ -121,6 +121,7 @@ def _as_subquery(call: Call, procedure: Procedure, scope: Scope, lift: Lift | No
     info, signature = scope.info, procedure.as_function
     arguments = _with_arguments(call, signature, scope, lift).arguments
     info.graphs += 1
+    info.privileges = procedure.privileges.union(info.privileges or ())
     info.has_guards |= procedure.is_guard
     slot = info.slot(signature.gives)
     clause = bound_tree.CallProcedure(procedure, arguments, [(slot, 0)], None, False)

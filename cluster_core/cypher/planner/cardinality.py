@@ -106,7 +106,8 @@ class Estimates:
         else:
             guess = _SELECTIVITIES.get(compared.operator, _RANGE_SELECTIVITY)
         literal = value.value if isinstance(value, Constant) else None
-        if cardinality is not None and compared.operator != "in" and _is_plain(literal, compared):
+        may_sample = compared.operator != "in" and not self._graph_stats.is_restricted
+        if cardinality is not None and may_sample and _is_plain(literal, compared):
             seen = cardinality.matching(Comparison(compared.property, compared.operator, literal))
             guess = seen / self._sampled_count(of, labels) or guess / 100
         return min(max(guess, 0.5 / count), 1.0)
@@ -215,7 +216,8 @@ class Estimates:
                 continue
             if self.selectivity("nodes", labels, compared) * self.count("nodes", labels) >= 2:
                 continue
-            if self.is_cached and self._graph_stats.cached is not None:
+            stats = self._graph_stats
+            if self.is_cached and stats.cached is not None and not stats.is_restricted:
                 probe = KeyDegree(
                     labels,
                     compared.property,

@@ -18,7 +18,7 @@ from collections.abc import (
 )
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
-from itertools import repeat
+from itertools import compress, repeat
 from typing import Final, NamedTuple, TypeVar, cast
 
 import numpy as np
@@ -119,6 +119,9 @@ class Census:
         if (view := self._view) is None:
             return await self.call.store.count_by_label(of)
         table, counts = _searched(view, of), Counter[str]()
+        if view.policy is not None:
+            visible = await self.cached(partial(_visible_counts, table))
+            return await self.counts(of) if visible is None else visible
         for names, count in zip(table.kinds.names, table.counts_at(view.timestamp), strict=False):
             counts.update(dict.fromkeys(names, count))
             await view.spend(3)
@@ -197,10 +200,10 @@ class Census:
                 entities = zip(tables, [numbers, *(end.take(numbers) for end in ends)], strict=True)
                 columns = [owner.kinds_at(some, view.timestamp) for owner, some in entities]
                 rows = table.rows_at(numbers, view.timestamp)
-                codes, signatures = await key_lists(view, table, rows, _signature)
+                codes, signatures = await key_lists(view.snapshot, table, rows, _signature)
                 for count, code, *kinds in _counted([codes, *columns]):
-                    group = (owner.kinds.names[kinds[at]] for at, owner in enumerate(tables))
-                    await tally.add(tuple(group), signatures[code], count)
+                    group = tuple(owner.kinds.names[kinds[at]] for at, owner in enumerate(tables))
+                    await tally.add(group, _masked(signatures[code], view, of, group[0]), count)
         return tally
 
 
@@ -236,6 +239,25 @@ async def _connections(
             await view.spend(3)
         await view.spend(100 + len(edges) // _ROWS_PER_WORK)
     return counts
+
+
+async def _visible_counts(table: Table, view: GraphView) -> dict[str, int]:
+    counts = {}
+    for name in sorted(set[str]().union(*table.kinds.names)):
+        if count := await view.counted(table, (name,)):
+            counts[name] = count
+        await view.spend(10 + len(table.kinds.names))
+    return counts
+
+
+def _masked(
+    signature: tuple[str, ...], view: GraphView, of: Of, names: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Remove the hidden keys from a signature, and their types."""
+    if view.policy is None:
+        return signature
+    policy, keys = view.policy.of(of), signature[: len(signature) // 2]
+    return tuple(compress(signature, 2 * [policy.shows_key(names, key) for key in keys]))
 
 
 def _batches(numbers: Array) -> Iterator[Array]:

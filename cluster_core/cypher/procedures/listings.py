@@ -86,7 +86,7 @@ async def _executors(store: Services, *user: str | None) -> dict[str, set[str]]:
         "executors", (store.deployment().database, *user)
     ):  # keys may share a name
         executors.setdefault(row["name"], set()).update(row["privileges"])
-    return executors
+    return {name: held | {"match"} if "read" in held else held for name, held in executors.items()}
 
 
 def _mode(procedure: Procedure) -> str:

@@ -36,12 +36,13 @@ from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
 from cluster_core.cypher.procedures.cdc import procedures as cdc
 from cluster_core.cypher.procedures.gds import library as gds
+from cluster_core.cypher.procedures.restricted import with_least_privilege
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate, Procedure
 
 __all__ = ["ALL_AGGREGATES", "GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
 
 PROCEDURES: Final[dict[str, Procedure]] = {
-    procedure.name: procedure
+    procedure.name: with_least_privilege(procedure)
     for subject in (
         *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
@@ -51,7 +52,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {
     for procedure in subject.TABLE
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
-    function.name.lower(): function
+    function.name.lower(): with_least_privilege(function)
     for subject in (apoc_schema, cypher_literals, dynamic, gds)
     for function in subject.FUNCTIONS
 }

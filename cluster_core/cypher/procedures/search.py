@@ -129,6 +129,7 @@ def _search_procedure(of: Of, kind: Kind) -> Procedure:
         {"element": kind, "score": Kind.FLOAT},
         partial(_search, of),
         "Returns the nearest elements that satisfy every [property, operator, value], best first.",
+        privilege="match",
     )
 
 

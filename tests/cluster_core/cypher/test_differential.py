@@ -100,14 +100,14 @@ def canonical(statement, rows):
     return rows if statement.is_ordered else sorted(rows)
 
 
-async def check(node, statement, as_of):
+async def check(node, statement, as_of, client=None):
     try:
         expected = canonical(statement, statement.expected())
     except CypherError:
         expected = "error"
     try:
         result = await node.execute_cypher(
-            statement.text, statement.parameters, as_of=as_of, timeout_ms=60_000
+            statement.text, statement.parameters, as_of=as_of, timeout_ms=60_000, client=client
         )
         found = canonical(statement, result.rows)
     except CypherError as error:

@@ -14,7 +14,7 @@ from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.reports.activity import DATABASE
-from cluster_core.common.security.principals import Principal, Privilege
+from cluster_core.common.security.principals import Permission, Principal
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
@@ -42,9 +42,9 @@ def database_of(scope: Scope) -> str:
     return name
 
 
-def used_by(scope: Scope) -> set[tuple[Privilege, str]]:
+def used_by(scope: Scope) -> set[tuple[Permission, str]]:
     """Return the privileges, with their databases, on which a request or transaction relies."""
-    used: set[tuple[Privilege, str]] = scope["state"].setdefault("used", set())
+    used: set[tuple[Permission, str]] = scope["state"].setdefault("used", set())
     return used
 
 
@@ -53,7 +53,7 @@ def note_write(scope: Scope) -> None:
     scope["state"]["writes"] = True
 
 
-def require_still(identity: Principal, used: Iterable[tuple[Privilege, str]]) -> None:
+def require_still(identity: Principal, used: Iterable[tuple[Permission, str]]) -> None:
     """Raise Forbidden if a privilege on which a transaction relies has been revoked."""
     for privilege, database in used:
         if not identity.may(privilege, database):

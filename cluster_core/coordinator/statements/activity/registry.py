@@ -34,7 +34,7 @@ from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.common.scheduling.cancellation import Timeout, Timers
-from cluster_core.common.security.principals import Privilege
+from cluster_core.common.security.principals import Permission, Principal
 from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import IsolationLevel, NodeId, Timestamp
 from cluster_core.coordinator.statements.activity.statistics import StatementTable
@@ -129,6 +129,8 @@ class ActivityRegistry:
                     for used in activity.privileges
                 ):
                     activity.terminate("because its credentials or privileges were revoked")
+                else:
+                    activity.require_same_policy(current)
 
 
 class Activity:
@@ -152,7 +154,7 @@ class Activity:
     """The current statement's changes of named graphs, each with its attempt and its outcome."""
     graph_additions: tuple[Addition, ...] = ()
     """The additions of all its statements to named graphs, which a conflict undoes."""
-    privileges: frozenset[Privilege | Literal["admin"]] = frozenset()
+    privileges: frozenset[Permission | Literal["admin"]] = frozenset()
     """The privileges that its statements have needed."""
     usage: Usage | None = None
     """The counters of its latest statement."""
@@ -171,6 +173,7 @@ class Activity:
     ) -> None:
         self.client: Final = client
         self.database: Final = database
+        self._policy = client.principal.policy_on(database) if client.principal.policies else None
         self.is_counted = database != SYSTEM_DATABASE  # nobody can read those statistics
         self.tenant: Final = Tenant(database, client.username)
         self.number: Final = next(registry.numbers)
@@ -231,6 +234,11 @@ class Activity:
         owner = self._outer or self
         owner.privileges = owner.privileges.union(requirements.privileges)
 
+    def require_same_policy(self, principal: Principal) -> None:
+        """Terminate the transaction if its readers have another policy than ``principal``."""
+        if self.database != SYSTEM_DATABASE and principal.policy_on(self.database) != self._policy:
+            self.terminate("because its read privileges have changed")
+
     def end_statement(
         self, statement: Statement, error: BaseException | None, elapsed_ms: float | None = None
     ) -> None:
@@ -258,6 +266,8 @@ class Activity:
 
     def record(self, usage: Usage, elapsed_s: float, *, has_failed: bool) -> None:
         """Add a run to the statement statistics."""
+        if self._policy is not None:
+            usage.forget_reads()
         if self.is_counted:
             self._registry.statements.record(
                 self.database, self.client.owner, usage, elapsed_s, has_failed=has_failed
@@ -290,7 +300,7 @@ class Activity:
         return bool(self.committed_changes or self.graph_additions or self.journal)
 
     def _is_repeatable(self) -> bool:
-        uses_only_data = self.privileges <= {"access", "read", "write"}
+        uses_only_data = self.privileges <= {"access", "match", "read", "write"}
         return uses_only_data and not (self._outer or self._has_lasting_effects())
 
     def preempt(self) -> bool:
@@ -394,7 +404,7 @@ class Activity:
 
     def _progress(self) -> tuple[int, int]:
         """Return the entries scanned and the elements changed."""
-        if self._attempt is None:
+        if self._attempt is None or self._policy is not None:
             return 0, self.committed_changes
         scanned, changes = self._attempt()
         return scanned, self.committed_changes + changes

@@ -12,6 +12,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.deployment import Deployment
 from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.derived.column_cache import ColumnCache
@@ -26,6 +27,7 @@ from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.coordinator.statements.execution.contention import Contention
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
+from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.cid_assignment import Origin
@@ -67,6 +69,10 @@ class StatementContext:
     reports: StatementReports
     speculation: Speculation = field(default_factory=Speculation)
     contention: Contention = field(default_factory=Contention)
+    policy: ReadPolicy | None = None
+    """A restricted user's transaction has a context of its own, so none of its readers, not even
+    that of a retry or a batch, can omit the policy.
+    """
 
     def snapshot_reader(
         self,
@@ -84,7 +90,7 @@ class StatementContext:
             soon = min(deadline, in_ms(self.limits.timeout_ms))
             return await self.queries.lasting(freshness, as_of, soon)
 
-        return SnapshotReader(
+        return (SnapshotReader if self.policy is None else RestrictedReader)(
             self.reads,
             self.indexes,
             self.columns,
@@ -93,6 +99,7 @@ class StatementContext:
             track_reads=track_reads,
             lasting=lasting,
             memory=self.governor.memory,
+            policy=self.policy,
         )
 
     def reader_at(self, point: ReadPoint, *, track_reads: bool) -> SnapshotReader:
@@ -101,6 +108,7 @@ class StatementContext:
         async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
             return Snapshot(point), "strong"
 
+        assert self.policy is None
         sources = self.reads, self.indexes, self.columns
         return SnapshotReader(*sources, self.limits, take, track_reads=track_reads, lasting=True)
 

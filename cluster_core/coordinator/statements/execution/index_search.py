@@ -22,13 +22,14 @@ from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.derived.search.sharded import ShardedSearcher
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
+from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
 from cluster_core.cypher.store import IndexQuery
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, Unavailable
-from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
 from cluster_core.graph.model.records import EDGE
 from cluster_core.scan.host import ReadPoint
 from cluster_core.search.structure import Hits
@@ -82,6 +83,7 @@ class IndexSearch:
             async with aclosing(self._ranked(definition, searcher, query)) as ranked:
                 async for hits in ranked:
                     found = await self._resolved(searcher, hits, query)
+                    found = await self._without_hidden(found, definition, query)
                     page, skip = found[skip:][:left], max(skip - len(found), 0)
                     if page:
                         yield page
@@ -192,6 +194,21 @@ class IndexSearch:
             elements.update((row, self._elements.of(it)) for row, it in edges if it is not None)
         found = zip(map(elements.get, rows), hits.scores.tolist(), strict=True)
         return [(it, score) for it, score in found if it is not None and not it.deleted]
+
+    async def _without_hidden(
+        self, found: _Page, definition: IndexDefinition, query: IndexQuery
+    ) -> _Page:
+        """A hit does not tell which property has matched, so all indexed ones must be visible."""
+        if self._reader.policy is None:
+            return found
+        policy, keys = self._reader.policy.of(query.of), properties_of(definition)
+        await self._elements.load(element for element, _ in found)
+        return [
+            (element, score)
+            for element, score in found
+            if not element.deleted
+            and all(policy.shows_key(labels_of(element), key) for key in keys)
+        ]
 
 
 def _checked_for_clause(index: IndexDefinition | None, query: IndexQuery) -> IndexDefinition:

@@ -5,7 +5,8 @@ snapshot of its own, outside the statement's read set. A name that was found is 
 leaves one subset test for an ordinary statement. Absence is never remembered: any write can end it.
 
 No warning is given without proof: for a statement or transaction that has changed the graph, for a
-property key in a graph too large to scan, and when a search fails or the budget is spent.
+property key in a graph too large to scan, and when a search fails or the budget is spent. A
+restricted user gets none, since its absence would reveal a hidden name.
 """
 
 from __future__ import annotations
@@ -66,14 +67,14 @@ class Notifier:
         self._costs: Counter[Name] = Counter()
 
     async def annotated(
-        self, statement: Statement, result: CypherResult, *, has_changes: bool = False
+        self, statement: Statement, result: CypherResult, *, may_search: bool
     ) -> CypherResult:
-        """Return ``result`` with notifications. ``has_changes`` is about its open transaction."""
+        """Return ``result`` with notifications. ``may_search`` if it sees the stored graph."""
         review = review_of(statement.program)
         found, names = review.notifications, review.names
         if review.parameters or review.type_parameters:
             found += review.of_parameters(statement.text, statement.parameters)
-        if not self._known.issuperset(names) and not has_changes and _is_plain_read(result):
+        if not self._known.issuperset(names) and may_search and _is_plain_read(result):
             absent = await self._absent([name for name in names if name not in self._known])
             found += tuple(unknown_name(name, statement.text, names[name]) for name in absent)
         return replace(result, notifications=(*result.notifications, *found)) if found else result

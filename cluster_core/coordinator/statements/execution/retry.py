@@ -32,6 +32,7 @@ from cluster_core.coordinator.statements.writes.uniqueness import name_duplicate
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
+from cluster_core.cypher.explain import with_zero_estimates
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Statement, Table
@@ -173,7 +174,9 @@ async def result_of(
     is_remote = store.activity is not None and store.activity.client.protocol != "embedded"
     if (memory := table.memory if is_remote else None) is not None:
         memory.owner = Owner(memory.owner.tenant)  # ending the transaction does not free the rows
-    scanned, notifications = store.scanned, table.notifications
+    scanned, plan, notifications = store.scanned, table.plan, table.notifications
+    if context.policy is not None:
+        scanned, plan = 0, plan and with_zero_estimates(plan)
     if store.warning is not None:
         notifications, store.warning = [*notifications, store.warning], None
     if (usage := store.snapshot_reader.usage) is not None:
@@ -190,7 +193,7 @@ async def result_of(
         memory=memory,
         size_bytes=table.size_bytes,
         notifications=notifications,
-        plan=table.plan,
+        plan=plan,
         explained_access=table.explained_access,
         scanned=scanned,
         elapsed_ms=(context.reads.steady_s() - begin_s) * 1000,

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
+from copy import copy
 from functools import cached_property, partial
 from hashlib import sha256
 
@@ -21,6 +22,7 @@ from msgspec.structs import replace
 from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms, left_ms
+from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import IsolationLevel, Timestamp
 from cluster_core.common.versioning.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -86,6 +88,12 @@ class Statements:
             self._context, database=SYSTEM_DATABASE, deployment=deployment
         )
         return Statements(context, self._admission)
+
+    def restricted_to(self, policy: ReadPolicy) -> Statements:
+        """Return the entry point for a restricted user."""
+        restricted = copy(self)
+        restricted._context = dataclasses.replace(self._context, policy=policy)
+        return restricted
 
     async def prepare(
         self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool, database: str
@@ -161,7 +169,9 @@ class Statements:
             activity.end()
         elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
         if activity.client.wants_notifications:
-            result = await self._notifier.annotated(statement, result)
+            result = await self._notifier.annotated(
+                statement, result, may_search=self._context.policy is None
+            )
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
     def _register(self, statement: Statement, client: ClientInfo) -> tuple[Activity, Usage]:

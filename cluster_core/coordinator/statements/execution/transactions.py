@@ -130,6 +130,8 @@ class OpenTransaction:
     async def run(
         self, statement: str | Statement, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
+        if (principal := self._activity.client.principal).policies or self._context.policy:
+            self._activity.require_same_policy(principal)
         self._require_open()
         isolation = self._isolation
         try:
@@ -154,8 +156,8 @@ class OpenTransaction:
             if isinstance(result.rest, SuspendedStatement):
                 self._adopt(result.rest)
             if self._activity.client.wants_notifications:
-                has_changes = bool(isolation.store.changes.touched)
-                result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
+                may_search = not isolation.store.changes.touched and self._context.policy is None
+                result = await self._notifier.annotated(prepared, result, may_search=may_search)
             await isolation.remember(prepared, result)
         except BaseException as error:
             was_open = self.is_open

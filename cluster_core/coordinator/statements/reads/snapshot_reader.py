@@ -20,6 +20,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.reports.statement_usage import ScanTally, Usage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.time_slice import in_chunks
+from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versioning.versions import OWNER_RECORDS, PAIR_LOOKUPS
 from cluster_core.coordinator.derived.column_cache import ColumnCache
@@ -153,7 +154,10 @@ class SnapshotReader:
         track_reads: bool,
         lasting: bool = False,
         memory: MemoryBudget | None = None,
+        policy: ReadPolicy | None = None,
     ) -> None:
+        self.policy = policy
+        """Set exactly for a ``RestrictedReader``."""
         self._memory = memory
         self.read_tracker = ReadTracker(reads.partitions) if track_reads else None
         self.snapshot: Snapshot | None = None

@@ -402,6 +402,8 @@ class CachedOrder(CompositeAccess):
         )
         if view.count(table, labels) <= rows_max:
             return True
+        if view.policy and not view.policy.nodes.shows_key_of_matches(labels, self.name):
+            return view.can_index(table, labels)  # the store would scan for the hidden values
         if not (view.can_index(table, labels) and view.probe_index(table, labels, self.name)):
             return False
         if (index := await view.usable_index(table, labels, self.name)) is None:
@@ -421,7 +423,7 @@ class CachedCount(BatchStage):
     async def accept(self, batch: Batch) -> Batches:
         view = self.run.graph
         view.reads.search(self.of == "nodes", self.labels, None)
-        if count := view.count(_table(view, self.of), self.labels):
+        if count := await view.counted(_table(view, self.of), self.labels):
             batch.set(self.times, Scalar(count, len(batch)))
             yield batch
 

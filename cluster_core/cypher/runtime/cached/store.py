@@ -92,6 +92,10 @@ class CachedStore:
             await self.uncached.load(rest)
 
     @property
+    def is_restricted(self) -> bool:
+        return self.uncached.is_restricted
+
+    @property
     def scanned(self) -> int:
         return self.uncached.scanned
 

@@ -61,7 +61,7 @@ class VectorSimilarity(BatchEvaluator):
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         for stored, other in (self.arguments, self.arguments[::-1]):
             entities = stored.entities(batch)
-            if entities is None or (entities := entities.in_snapshot()) is None:
+            if entities is None or (entities := entities.in_snapshot([stored.name])) is None:
                 continue
             value = await other.shared_value(run, batch)
             if (query := self.similarity.vector_of(value)) is not None:

@@ -35,6 +35,9 @@ from cluster_core.errors import TooLarge
 
 __all__ = ["CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
 
+_READING: Final = frozenset(("match", "read"))
+"""Without a read policy, each of these implies the other."""
+
 _CALL_WORK: Final = 10
 _PREFETCHED_WORK_MAX: Final = 25
 """A call with longer arguments is not prefetched, because a prefetch cannot pause between calls."""
@@ -97,12 +100,10 @@ class ProcedureInvocation:
             raise argument_error(f"{subject} cannot write, or read files")
         if program.access == "schema" or program.in_transactions:
             raise argument_error(f"{subject} cannot change the schema, or commit batches")
-        needs = program.requirements
-        if (
-            needs.use
-            or needs.inner_use
-            or not self._procedure.privileges.issuperset(needs.privileges)
-        ):
+        needs, checked = program.requirements, self._procedure.privileges
+        if checked & _READING and not self.store.is_restricted:
+            checked |= _READING
+        if needs.use or needs.inner_use or not checked.issuperset(needs.privileges):
             database = self.store.deployment().database
             if needs.database_in(database) != database:
                 raise argument_error(f"{subject} cannot use another database")

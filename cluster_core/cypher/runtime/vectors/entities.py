@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from collections.abc import Collection
 from typing import Final
 
 from cluster_core.columns.primitives.arrays import Array, gather
@@ -45,11 +46,14 @@ class Entities(Coded):
             self._rows = self.view.rows(self.table, self.codes)
         return self._rows
 
-    def in_snapshot(self) -> Entities | None:
-        """Return the same entities without an overlay, or None if it changes one of them."""
+    def in_snapshot(self, keys: Collection[str] | None = None) -> Entities | None:
+        """Return the same entities without an overlay or a policy, to read some keys or all.
+
+        Return None if they may differ there.
+        """
         if (snapshot := self.view.snapshot) is self.view:
             return self
-        is_changed = any(self.view.own_elements(self.table, self.codes))
+        is_changed = self.view.alters(self.table, self.codes, keys)
         return None if is_changed else type(self)(self.codes, snapshot)
 
     def _completed(self, values: list[Datum]) -> list[Datum]:

@@ -70,7 +70,10 @@ class StoreBase:
         self.account = MemoryAccount(memory, limits.transaction_memory_bytes_max)
         self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
         self.changes = WriteBuffer(
-            self._elements, limits, self._context.router.cluster_version, allowed=writes
+            self._elements,
+            limits,
+            self._context.router.cluster_version,
+            allowed=writes and snapshot_reader.policy is None,  # a masked record would lose data
         )
         self._overlay = WriteOverlay(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits

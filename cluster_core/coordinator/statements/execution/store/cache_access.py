@@ -9,6 +9,7 @@ from typing import Final
 
 from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.primitives.arrays import Spend
+from cluster_core.columns.reads.restricted import RestrictedView
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.scheduling.deadlines import left_ms
@@ -109,7 +110,9 @@ class StoreCacheAccess(StoreReads):
         view.offered_bytes = max(cost * COST_BYTES, OFFERED_BYTES_MIN)
         try:
             await view.hold_vertices()
-            if self.changes.touched:
+            if reader.policy is not None:
+                view = RestrictedView(view, reader.policy)
+            elif self.changes.touched:
                 view = await overlay_of(view, self.changes)
         except BaseException as error:
             view.close()

@@ -24,6 +24,10 @@ __all__ = ["StoreReads", "with_own_ends"]
 
 class StoreReads(StoreBase):
     @property
+    def is_restricted(self) -> bool:
+        return self._context.policy is not None
+
+    @property
     def scanned(self) -> int:
         return self._scanned_before + self.snapshot_reader.scanned
 

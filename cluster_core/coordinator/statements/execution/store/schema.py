@@ -22,7 +22,9 @@ class StoreSchema(StoreCacheAccess):
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
         indexes = self._schema.ready([*labels, *types])
         cached = self.cache_statistics() if types else None
-        return GraphStatistics(nodes, edges, indexes, cached, None, sampler.epoch)
+        return GraphStatistics(
+            nodes, edges, indexes, cached, None, sampler.epoch, self.is_restricted
+        )
 
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         return self._schema.ready(labels)

@@ -83,7 +83,7 @@ def _end(sources: bool, vector: Vector) -> Vector | None:
 
 async def _cid(run: ExecutionContext, vector: Vector) -> Vector | None:
     """Read the digests from the heads of the records, which need not be decoded for that."""
-    if type(vector) is not Nodes or (stored := vector.in_snapshot()) is None:
+    if type(vector) is not Nodes or (stored := vector.in_snapshot(keys=())) is None:
         return None
     view, table = stored.view, stored.table
     numbers, places = np.unique(vector.codes, return_inverse=True)

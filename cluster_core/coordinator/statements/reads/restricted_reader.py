@@ -1,0 +1,273 @@
+"""Restricted reader: applies a read policy to all that a statement reads from the store.
+
+Partitions know nothing of policies, so their results are filtered and masked here. They would also
+test and sort by hidden values. A condition is therefore relaxed until no hidden value can exclude a
+match, and tested again on the masked record. Plans and operators need not know about any of this.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from functools import cached_property, partial
+from itertools import chain, compress, islice, repeat
+from typing import Final, assert_never, cast
+
+from msgspec.structs import replace
+
+from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
+from cluster_core.common.security.read_policy import ReadPolicy
+from cluster_core.common.types import Digest, EntityId, Name, Timestamp, id_of
+from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.cypher.store import Links, Search
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.unique import UniqueKey
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.masking import masked, names_of
+from cluster_core.graph.model.records import VERTEX
+from cluster_core.graph.model.values import Value
+from cluster_core.scan.pairs import Pair
+from cluster_core.scan.plan import (
+    GROUP_BY_LABEL,
+    AllOf,
+    AnyOf,
+    Comparison,
+    Negation,
+    OrderBy,
+    Where,
+)
+from cluster_core.scan.predicates import compile_where
+from cluster_core.scan.results import CountRow
+from cluster_core.scan.scatter_gather import Hop
+from cluster_core.scan.tasks import Stored
+
+__all__ = ["RestrictedReader"]
+
+RECORDS_AT_A_TIME: Final = 200
+"""So many of the largest records can be loaded together."""
+REMEMBERED_MAX: Final = 50_000
+"""The nodes whose visibility a reader remembers."""
+_TRUE: Final = AllOf(())
+_FALSE: Final = AnyOf(())
+
+
+class RestrictedReader(SnapshotReader):
+    """A reader of the graph without the data that its policy hides."""
+
+    policy: ReadPolicy
+    _remembered_at: Timestamp = 0
+
+    @cached_property
+    def _is_node_visible(self) -> dict[EntityId, bool]:
+        return {}
+
+    # Scans.
+
+    async def pages(
+        self, search: Search, first: int, order: OrderBy | None = None
+    ) -> AsyncIterator[list[Entity]]:
+        if order is None or self._shows_key(search, order.property):
+            async for page in self._matches(search, first, order):
+                yield page
+            return
+        # A hidden value sorts like an absent one, which is the least.
+        for has_key in (order.descending, not order.descending):
+            conditions = *_conjuncts(search.where), Comparison(order.property, "exists", has_key)
+            if has_key or not _needs_key(search.where, order.property):
+                part = search._replace(where=AllOf(conditions))
+                async for page in self._matches(part, first, order if has_key else None):
+                    yield page
+
+    async def _matches(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncIterator[list[Entity]]:
+        where = search.where or _TRUE
+        pushed = _relaxed(where, partial(self._shows_key, search))
+        if pushed == _FALSE or self.policy.of(search.of).shows_matches(search.labels) is False:
+            return
+        holds, relaxed = compile_where(where), None if pushed == _TRUE else pushed
+        async for page in super().pages(search._replace(where=relaxed), first, order):
+            yield [
+                found for found in await self._visible(page) if found and holds(found.properties)
+            ]
+
+    def _shows_key(self, search: Search, key: str) -> bool | None:
+        return self.policy.of(search.of).shows_key_of_matches(search.labels, key)
+
+    async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
+        assert group_by in (None, GROUP_BY_LABEL)
+        has_all_ends = search.of == "nodes" or self.policy.nodes.shows_matches(())
+        has_all = has_all_ends and self.policy.of(search.of).shows_matches(search.labels)
+        if has_all and search.where is None:
+            return await super().counts(search, group_by)
+        total, by_name = 0, Counter[str]()
+        async for page in self.pages(search, PAGE_MAX):
+            total += len(page)
+            by_name.update(chain.from_iterable(map(names_of, page)))
+        if group_by is None:
+            return [CountRow(count=total)]
+        return [CountRow(count=count, group=name) for name, count in sorted(by_name.items())]
+
+    # Unique keys.
+
+    async def owners(
+        self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]
+    ) -> list[Vertex]:
+        loaded = await super().owners(index, wanted)  # by `entities`, and so masked
+        return [owner for owner in loaded if _has_key(owner, index)]
+
+    async def owner_digests(
+        self,
+        index: IndexDefinition,
+        columns: Sequence[Sequence[Value]],
+        known: dict[UniqueKey, Digest | None],
+    ) -> list[Digest | None]:
+        digests, visible = await super().owner_digests(index, columns, known), set[Digest]()
+        for chunk in in_chunks(dict.fromkeys(filter(None, digests)), RECORDS_AT_A_TIME):
+            owners = filter(None, await self.entities(VERTEX, chunk, chunk))
+            visible.update(owner.digest for owner in owners if _has_key(owner, index))
+        return [digest if digest in visible else None for digest in digests]
+
+    async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
+        raise AssertionError("a restricted user cannot write")
+
+    # Entities.
+
+    async def entities(
+        self,
+        kind: int,
+        names: Sequence[Name],
+        sources: Sequence[Name],
+        known: Mapping[EntityId, Stored] | None = None,
+    ) -> list[Entity | None]:
+        return await self._visible(await super().entities(kind, names, sources, known))
+
+    async def edges(self, digests: Sequence[Digest]) -> list[Entity | None]:
+        return await self._visible(await super().edges(digests))
+
+    async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
+        found = await super().by_integer_id(kind, ids)
+        visible = iter(await self._visible(list(chain.from_iterable(found.values()))))
+        return {
+            number: list(filter(None, islice(visible, len(entities))))
+            for number, entities in found.items()
+        }
+
+    async def _visible(self, entities: Sequence[Entity | None]) -> list[Entity | None]:
+        """Return a masked copy of each entity, or None for a hidden one."""
+        nodes, edges = self.policy.nodes, self.policy.edges
+        links = (edge for edge in entities if type(edge) is Edge and edges.shows((edge.label,)))
+        hidden = await self._hidden_nodes(chain.from_iterable(map(_ends_of, links)))
+
+        def shown(entity: Entity | None) -> Entity | None:
+            if entity is None or (type(entity) is Edge and not hidden.isdisjoint(_ends_of(entity))):
+                return None
+            policy = edges if type(entity) is Edge else nodes
+            return masked(entity, policy) if policy.shows(names_of(entity)) else None
+
+        chunks = in_slices(entities, RECORDS_AT_A_TIME)
+        return [shown(entity) async for chunk in chunks for entity in chunk]
+
+    async def _hidden_nodes(self, ids: Iterable[EntityId]) -> set[EntityId]:
+        """Return the hidden ones among stored nodes. Only their records have their labels."""
+        if self.policy.nodes.shows_matches(()):
+            return set()
+        remembered = self._is_node_visible
+        if self._remembered_at != self.timestamp or len(remembered) > REMEMBERED_MAX:
+            self._remembered_at = self.timestamp
+            remembered.clear()
+        answers = {name: remembered.get(name) for name in ids}
+        unknown = [name for name, is_visible in answers.items() if is_visible is None]
+        loaded_bytes = self.loaded_bytes
+        for chunk in in_chunks(unknown, RECORDS_AT_A_TIME):
+            records = cast("list[Vertex | None]", await super().entities(VERTEX, chunk, chunk))
+            for name, record in zip(chunk, records, strict=True):
+                is_visible = record is not None and self.policy.nodes.shows(record.labels)
+                answers[name] = remembered[name] = is_visible
+        self.loaded_bytes = loaded_bytes  # they are no part of the result
+        return {name for name, is_visible in answers.items() if not is_visible}
+
+    # Edges.
+
+    async def adjacent(
+        self, vertices: list[EntityId], hop: Hop, first: int
+    ) -> AsyncIterator[Links]:
+        assert (hop.where, hop.weight) == (b"", None), "the partitions would read hidden properties"
+        async for links in super().adjacent(vertices, replace(hop, labelled=True), first):
+            nears = list(chain.from_iterable(map(repeat, links.nodes, links.counts)))
+            types = {name for name in set(links.types) if self.policy.edges.shows((name,))}
+            has_type = list(map(types.__contains__, links.types))
+            hidden = await self._hidden_nodes(
+                chain(compress(nears, has_type), compress(links.fars, has_type))
+            )
+            hops = zip(has_type, nears, links.fars, strict=True)
+            kept = [is_shown and hidden.isdisjoint(ends) for is_shown, *ends in hops]
+            flags = iter(kept)
+            yield links._replace(
+                counts=[sum(islice(flags, count)) for count in links.counts],
+                fars=list(compress(links.fars, kept)),
+                edges=list(compress(links.edges, kept)),
+                types=list(compress(links.types, kept)) if hop.labelled else (),
+            )
+
+    async def between(self, pairs: list[Pair], label: str) -> dict[Pair, list[EntityId]]:
+        if not self.policy.edges.shows((label,)):
+            return {}
+        found = await super().between(pairs, label)
+        hidden = await self._hidden_nodes(chain.from_iterable(found))
+        return {pair: edges for pair, edges in found.items() if hidden.isdisjoint(pair)}
+
+
+def _ends_of(edge: Edge) -> tuple[EntityId, EntityId]:
+    return id_of(edge.source), id_of(edge.target)
+
+
+def _has_key(owner: Entity, index: IndexDefinition) -> bool:
+    return all(key in owner.properties for key in index.unique)
+
+
+def _conjuncts(where: Where | None) -> tuple[Where, ...]:
+    if isinstance(where, AllOf):
+        return where.conditions
+    return () if where is None else (where,)
+
+
+def _needs_key(where: Where | None, key: str) -> bool:
+    """Return True if ``where`` evidently excludes every entity without that property."""
+    return where is not None and _relaxed(where, key.__ne__) == _FALSE
+
+
+def _relaxed(
+    where: Where, shows_key: Callable[[str], bool | None], *, widens: bool = True
+) -> Where:
+    """Return a condition that a stored record meets whenever its masked copy meets ``where``.
+
+    Below a negation the implication is reversed, and the result narrows instead.
+
+    >>> high = Comparison("salary", "gt", 100)
+    >>> _relaxed(high, lambda key: False) == _FALSE  # hidden in all matches
+    True
+    >>> _relaxed(high, lambda key: None) == high  # hidden in some, so an index still helps
+    True
+    >>> _relaxed(Negation(high), lambda key: None) == _TRUE
+    True
+    """
+    match where:
+        case Comparison():
+            is_shown = shows_key(where.property)
+            holds_if_hidden = compile_where(where)({})
+            if is_shown or (is_shown is None and holds_if_hidden != widens):
+                return where
+            return _TRUE if holds_if_hidden else _FALSE
+        case Negation():
+            inner = _relaxed(where.condition, shows_key, widens=not widens)
+            if inner in (_TRUE, _FALSE):
+                return _FALSE if inner == _TRUE else _TRUE
+            return Negation(inner)
+        case AllOf() | AnyOf():
+            neutral, decisive = (_TRUE, _FALSE) if isinstance(where, AllOf) else (_FALSE, _TRUE)
+            parts = [_relaxed(part, shows_key, widens=widens) for part in where.conditions]
+            kept = tuple(part for part in parts if part != neutral)
+            return decisive if decisive in kept else replace(where, conditions=kept)
+        case _:
+            assert_never(where)

@@ -1,0 +1,46 @@
+"""The procedures and graph functions that restricted users may call. All others need ``read``.
+
+List one here only if all that it returns comes from the schema, its arguments, ``Store``'s reads or
+the methods of a ``GraphView``, which apply the policy. Estimates, the change log, named graphs and
+the structures of a generation do not.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from cluster_core.cypher.procedures.signatures import Procedure
+
+__all__ = ["OPEN_TO_RESTRICTED", "with_least_privilege"]
+
+_BY_NAMESPACE: Final = {
+    "db": "labels relationshipTypes propertyKeys awaitIndex awaitIndexes",
+    "db.schema": "visualization nodeTypeProperties relTypeProperties",
+    "db.index.vector": "queryNodes queryRelationships",
+    "db.index.fulltext": "queryNodes queryRelationships listAvailableAnalyzers "
+    "awaitEventuallyConsistentIndexRefresh",
+    "apoc": "when case",
+    "apoc.convert": "toTree",
+    "apoc.create": "vNode vNodes vRelationship",
+    "apoc.cypher": "run runManyReadOnly runFirstColumnSingle runFirstColumnMany",
+    "apoc.meta": "data schema graph graphSample subGraph stats nodeTypeProperties "
+    "relTypeProperties",
+    "apoc.neighbors": "tohop athop",
+    "apoc.path": "expand expandConfig spanningTree subgraphNodes subgraphAll",
+    "apoc.paths": "toJsonTree",
+    "apoc.schema.node": "indexExists constraintExists",
+    "apoc.schema.relationship": "indexExists constraintExists",
+    "apoc.util": "validate sleep",
+    "kotoba": "bytes link",
+}
+OPEN_TO_RESTRICTED: Final = frozenset(
+    f"{namespace}.{name}" for namespace, names in _BY_NAMESPACE.items() for name in names.split()
+)
+
+
+def with_least_privilege(procedure: Procedure) -> Procedure:
+    if procedure.name not in OPEN_TO_RESTRICTED:
+        return procedure
+    assert procedure.privilege == "read"
+    return replace(procedure, privilege="match")
