@@ -16,6 +16,8 @@ __all__ = ["KeyUsage", "RateLimits"]
 
 IDEMPOTENCY_S: Final = 3_600
 """The longest time for which an idempotency record is kept."""
+USAGES_MIN: Final = 4_096
+"""Beyond this many, idle entries are dropped: an identity provider may have any number of users."""
 
 
 class RateLimits:
@@ -24,10 +26,14 @@ class RateLimits:
     def __init__(self, limits: LimitConfig) -> None:
         self._limits = limits
         self._usages: dict[str, KeyUsage] = {}
+        self._sweep_at = USAGES_MIN
 
     def usage_of(self, identity: Principal) -> KeyUsage:
         usage = self._usages.get(owner := identity.uid or identity.id)
         if usage is None:
+            if len(self._usages) >= self._sweep_at:
+                self._usages = {key: kept for key, kept in self._usages.items() if not kept.is_idle}
+                self._sweep_at = max(USAGES_MIN, 2 * len(self._usages))
             limits = self._limits
             usage = self._usages[owner] = KeyUsage(
                 requests=TokenBucket("key_requests_per_s_max", limits.key_requests_per_s_max, 1),
@@ -66,6 +72,10 @@ class TokenBucket:
             raise _limited(self._name, self._limit, ceil((1 - left) / self._per_s))
         self._left = left - amount
 
+    @property
+    def is_idle(self) -> bool:
+        return self._left + (monotonic() - self._at) * self._per_s >= self._limit
+
     def spend(self, amount: int) -> None:
         """Charge for work that is already done; never refuses."""
         self._left -= amount
@@ -80,6 +90,10 @@ class ConcurrencyLimit:
         self._name = name
         self._limit = limit
         self._taken = self._waiting = 0
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._taken
 
     def require_free(self) -> None:
         if self._taken - self._waiting >= self._limit:
@@ -115,6 +129,13 @@ class KeyUsage(NamedTuple):
     idempotency_records: TokenBucket
     reads: ConcurrencyLimit
     subscribers: ConcurrencyLimit
+
+    @property
+    def is_idle(self) -> bool:
+        """True if a new entry would behave the same."""
+        buckets = (self.requests, self.bytes, self.idempotency_records)
+        holds_nothing = self.reads.is_idle and self.subscribers.is_idle
+        return holds_nothing and all(bucket.is_idle for bucket in buckets)
 
 
 def _limited(name: str, limit: int, retry_after_s: int) -> RateLimited:
