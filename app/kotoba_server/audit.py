@@ -1,9 +1,9 @@
 """Audit log: structured lines for refused requests and administrative actions.
 
 Each line has the time, the user or API key id if known, the client address from the ASGI scope, the
-route and the outcome. Keys, passwords and bodies are never logged, nor is the name of a failed
-login, which may be a misplaced password. Client text is escaped, so that a client cannot forge a
-line.
+route and the outcome. Keys, tokens, passwords and bodies are never logged, nor is the name of a
+failed login, which may be a misplaced password. Client text is escaped, so that a client cannot
+forge a line.
 
 Every request that may have changed something has a line of its own. Refusals and reads are
 rate-limited: a flood of them yields a few lines, then one that counts the rest.
@@ -18,7 +18,7 @@ from typing import Final
 
 from starlette.types import Scope
 
-from cluster_core.common.security.principals import USER_PREFIX, Principal
+from cluster_core.common.security.principals import OIDC_PREFIX, USER_PREFIX, Principal
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 from kotoba_server.request_ids import request_id_of
 
@@ -50,9 +50,9 @@ class AuditLog:
         """Other users must not crowd out the lines of admins."""
         self._polls = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
-    def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
+    def refused(self, scope: Scope, outcome: str, key_id: str = "", reason: str = "") -> None:
         """Log a refused request; ``outcome`` is its error code."""
-        self._refusals.write(scope, outcome, key_id)
+        self._refusals.write(scope, outcome, key_id, reason=reason)
 
     def administered(
         self,
@@ -90,7 +90,14 @@ class _RateLimitedLog:
         self._left_out: Counter[str] = Counter()
 
     def write(
-        self, scope: Scope, outcome: str, key_id: str, statement: str = "", names: str = ""
+        self,
+        scope: Scope,
+        outcome: str,
+        key_id: str,
+        statement: str = "",
+        names: str = "",
+        *,
+        reason: str = "",
     ) -> None:
         if self._lines >= (self._lines_max or LINES_MAX):
             self._left_out[outcome] += 1
@@ -98,7 +105,9 @@ class _RateLimitedLog:
         if not self._lines:
             asyncio.get_running_loop().call_later(self._window_s or WINDOW_S, self._end_window)
         self._lines += 1
-        _log.info(self._event, extra=_fields(scope, outcome, key_id, statement, names))
+        _log.info(
+            self._event, extra=_fields(scope, outcome, key_id, statement, names, reason=reason)
+        )
 
     def _end_window(self) -> None:
         if self._left_out:
@@ -109,7 +118,14 @@ class _RateLimitedLog:
 
 
 def _fields(
-    scope: Scope, outcome: str, key_id: str, statement: str, names: str, *, is_whole: bool = False
+    scope: Scope,
+    outcome: str,
+    key_id: str,
+    statement: str,
+    names: str,
+    *,
+    is_whole: bool = False,
+    reason: str = "",
 ) -> dict[str, str | None]:
     def escaped(text: str) -> str:
         """Escape client text to one line of ASCII."""
@@ -117,7 +133,7 @@ def _fields(
         return shown.encode("unicode_escape").decode("ascii")
 
     client = scope.get("client") or ("unknown", 0)
-    is_user = key_id.startswith(USER_PREFIX)
+    is_user = key_id.startswith((USER_PREFIX, OIDC_PREFIX))
     fields = {
         "outcome": outcome,
         **({"user": key_id.removeprefix(USER_PREFIX)} if is_user else {"key_id": key_id or None}),
@@ -130,4 +146,6 @@ def _fields(
         fields["statement"] = escaped(statement)
     if names:
         fields["names"] = escaped(names)
+    if reason:
+        fields["reason"] = escaped(reason)
     return fields

@@ -19,10 +19,12 @@ from cluster_core.compat.aliases import SETTINGS
 
 __all__ = [
     "PREFIX",
+    "TOKEN_BYTES_MAX",
     "VARIABLES_ONLY",
     "ClientSettings",
     "SettingError",
     "check_key",
+    "is_token",
     "key_in",
     "option_of",
     "password_in",
@@ -38,7 +40,10 @@ KEY_CHARACTERS_MIN: Final = 32
 hash.
 """
 KEY_CHARACTERS_MAX: Final = 256
+TOKEN_BYTES_MAX: Final = 16 << 10
+"""Limit on a single sign-on token. One with 200 groups has about 11 KiB."""
 
+_TOKEN: Final = re.compile(r"e[wy][\w-]{16,}\.[\w-]+\.[\w-]*", re.ASCII)
 _HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
 
 
@@ -70,14 +75,23 @@ def check_key(key: str) -> str:
     return key
 
 
-def key_in(path: Path) -> str:
+def is_token(secret: str) -> bool:
+    """Return True if ``secret`` looks like a JWT: three parts in Base64, the first an object."""
+    return _TOKEN.fullmatch(secret) is not None
+
+
+def _key_or_token(secret: str) -> str:
+    return secret if is_token(secret) else check_key(secret)
+
+
+def key_in(path: Path, check: Callable[[str], str] = check_key) -> str:
     """Read the API key that is the file's only content. Raises ValueError."""
     try:
         key = path.read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError) as error:
         why = getattr(error, "strerror", None) or "it is not ASCII text"
         raise ValueError(f"cannot read {path}: {why.lower()}") from None
-    return check_key(key)
+    return check(key)
 
 
 def _urls(text: str) -> str:
@@ -104,7 +118,7 @@ def _names_a_place(url: str) -> bool:
 
 
 def _key_file(text: str) -> Path:
-    key_in(Path(text))
+    key_in(Path(text), _key_or_token)
     return Path(text)
 
 
@@ -170,11 +184,12 @@ class ClientSettings:
         ),
     )
     key_file: Path | None = field(
-        default=None, metadata=_read_by(_key_file, "File with your API key.")
+        default=None,
+        metadata=_read_by(_key_file, "File with your API key or single sign-on token."),
     )
     api_key: str | None = field(
         default=None,
-        metadata=_read_by(check_key, "The API key itself. The file takes precedence."),
+        metadata=_read_by(_key_or_token, "The API key or token itself. The file takes precedence."),
         repr=False,
     )
     user: str | None = field(
@@ -219,7 +234,7 @@ class ClientSettings:
     @property
     def key(self) -> str | None:
         """The API key to send with requests."""
-        return self.api_key if self.key_file is None else key_in(self.key_file)
+        return self.api_key if self.key_file is None else key_in(self.key_file, _key_or_token)
 
     def read_password(self) -> str | None:
         """Return the user's password, if a setting has it. Raises :class:`SettingError`."""

@@ -45,7 +45,8 @@ class ApiKeyApi(FacadeBase):
     def renew_login(self, principal: Principal, *, may_be_old: bool = False) -> Principal | None:
         """Return the present privileges of a user who has logged in.
 
-        Returns None once the user is dropped or suspended, or has another password.
+        Returns None once the user is dropped or suspended, or has another password; for a token,
+        once a role that its groups map to is missing.
         """
         logins = self.lifecycle.authentication.logins(may_be_old=may_be_old)
         return logins.renew(principal, may_be_old=may_be_old)

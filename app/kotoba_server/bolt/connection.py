@@ -26,6 +26,7 @@ from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
+from kotoba_server.client_settings import TOKEN_BYTES_MAX
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
@@ -33,8 +34,10 @@ from kotoba_server.http.protocol import MeteredTransport
 
 __all__ = ["BoltConnection"]
 
-GREETING_BYTES_MAX: Final = 4 << 10
-"""Message size limit before authentication. Drivers send a few hundred bytes."""
+GREETING_BYTES_MAX: Final = TOKEN_BYTES_MAX + (4 << 10)
+"""Message size limit before authentication. Drivers send a few hundred bytes beside a token."""
+LONG_INPUT_BYTES: Final = 4 << 10
+"""More input than this suggests that the client is still sending."""
 AHEAD_MAX: Final = 32
 AHEAD_BYTES_MAX: Final = 64 << 10
 """Limits on queued messages. Reading pauses when either is reached."""
@@ -188,7 +191,7 @@ class BoltConnection(asyncio.Protocol):
             return
         self._chunks.feed(data)
         self._queue_messages(self._handler, len(data))
-        if len(data) > GREETING_BYTES_MAX:  # uvloop would read 32 times in a row
+        if len(data) > LONG_INPUT_BYTES:  # uvloop would read 32 times in a row
             self._set_reading(False)
             self._loop.call_soon(lambda: self._set_reading(self._wants_input()))
         if self._waiting or self._refused:
@@ -356,7 +359,7 @@ class BoltConnection(asyncio.Protocol):
 
     def _linger(self, received: int, began: float) -> None:
         """Close, unless the client is still sending a long message and so cannot read the error."""
-        is_sending = self._received - received > GREETING_BYTES_MAX
+        is_sending = self._received - received > LONG_INPUT_BYTES
         if is_sending and self._may_linger and self._loop.time() - began < HELD_S_MAX:
             self._loop.call_later(HEAD_S_MAX, self._linger, self._received, began)
         else:

@@ -261,7 +261,7 @@ class BoltHandler:
     # Authentication.
 
     async def _log_on(self, name: object, secret: str | None) -> dict[str, Any]:
-        """Authenticate by a password or an API key, and return the metadata of the response."""
+        """Authenticate by a password, an API key or a token, and return the response's metadata."""
         self._scope["headers"], self._scope["state"] = [], {}
         if secret:
             is_key = not isinstance(name, str) or self._is_key(secret)
@@ -276,7 +276,7 @@ class BoltHandler:
             self._admit()
         principal = identity_of(self._scope)
         # A message is decoded before it names its database, and so counts for the previous one.
-        self._allocation.owner = Owner(Tenant(database_name(None, principal), principal.name))
+        self._allocation.owner = Owner(Tenant(database_name(None, principal), principal.tenant))
         return {"credentials_expired": True} if principal.must_change_password else {}
 
     def _is_key(self, secret: str) -> bool:
@@ -537,7 +537,7 @@ class BoltHandler:
         name = self._session_database = database_name(options.db, principal)
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
-        self._allocation.owner = Owner(Tenant(name, principal.name))
+        self._allocation.owner = Owner(Tenant(name, principal.tenant))
         OWNER.set(self._allocation.owner)
         _refuse_impersonation(options)
         self._mode = mode_of(options, self._database.config.bolt_read_consistency)

@@ -2,7 +2,8 @@
 
 The payloads of the binary frames form the same byte stream as plain Bolt, and frame boundaries mean
 nothing. So authentication, message limits and deadlines are those of any Bolt connection. The
-opening handshake has the Host and Origin checks of HTTP.
+opening handshake has the Host and Origin checks of HTTP. With single sign-on, a plain ``GET /``
+gets the discovery document, because Neo4j Browser looks for the providers here.
 
 Input is unframed in slices, and only while the connection reads. A flood of tiny frames therefore
 neither stalls the event loop nor gets past backpressure.
@@ -15,11 +16,14 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any, Final
 
+import orjson
 from websockets.frames import CloseCode, Frame, Opcode
 from websockets.http11 import Request, Response
 from websockets.protocol import SEND_EOF, State
 from websockets.server import ServerProtocol
 
+from kotoba_server.client_settings import TOKEN_BYTES_MAX
+from kotoba_server.gateway.discovery import cors_headers, discovery
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.problems import Forbidden
 from kotoba_server.http.protocol import HEAD_BYTES_MAX, MeteredTransport
@@ -28,7 +32,7 @@ __all__ = ["LINGER_S", "NOT_HTTP", "WebSocketTransport"]
 
 FRAME_BYTES_MAX: Final = 1 << 20
 """A frame is buffered whole. Browsers split a longer message into fragments."""
-GREETING_FRAME_BYTES_MAX: Final = 8 << 10
+GREETING_FRAME_BYTES_MAX: Final = TOKEN_BYTES_MAX + (8 << 10)
 """Limit on the buffered part of a frame before authentication."""
 SLICE_BYTES: Final = 4 << 10
 FRAMES_PER_TURN: Final = 256
@@ -150,7 +154,8 @@ class WebSocketTransport:
             self._protocol.send_response(self._protocol.reject(status, detail))
 
     def _response_to(self, request: Request) -> Response:
-        if "Upgrade" not in request.headers:
+        is_plain = "Upgrade" not in request.headers
+        if is_plain and (self._gateway.sign_on is None or request.path != "/"):
             return self._protocol.reject(HTTPStatus.BAD_REQUEST, NOT_HTTP)
         scope = {
             "type": "bolt",
@@ -169,7 +174,16 @@ class WebSocketTransport:
         except Forbidden as error:
             self._gateway.access.audit.note_refusal(scope, error)
             return self._protocol.reject(HTTPStatus.FORBIDDEN, f"{error.detail}\n")
-        return self._protocol.accept(request)
+        return self._discovery(request) if is_plain else self._protocol.accept(request)
+
+    def _discovery(self, request: Request) -> Response:
+        headers = {name.lower(): value for name, value in request.headers.raw_items()}
+        document = discovery(self._gateway.database, self._gateway.sign_on, headers.get("host", ""))
+        response = self._protocol.reject(HTTPStatus.OK, orjson.dumps(document).decode())
+        del response.headers["Content-Type"]
+        response.headers.update({"Content-Type": "application/json", "Cache-Control": "no-store"})
+        response.headers.update(cors_headers(headers.get("origin")))
+        return response
 
     # Output.
 

@@ -65,7 +65,8 @@ def _client(
     key_file: Annotated[
         str | None,
         typer.Option(
-            help="File with your API key; or the key itself in KOTOBA_API_KEY.", metavar="FILE"
+            help="File with your API key or token; or that itself in KOTOBA_API_KEY.",
+            metavar="FILE",
         ),
     ] = None,
     user: Annotated[

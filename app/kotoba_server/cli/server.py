@@ -162,6 +162,9 @@ def _dev(
         Literal["serializable", "read-committed"],
         typer.Option(help="Isolation level of explicit transactions."),
     ] = "serializable",
+    oidc_file: Annotated[
+        Path | None, typer.Option(help="File with single sign-on settings. Needs KOTOBA_AUTH.")
+    ] = None,
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
@@ -174,7 +177,7 @@ def _dev(
         "backup_targets": backup_targets,
         "isolation": isolation,
     }
-    dev(nodes, port, data_dir, bolt_port, settings)
+    dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
 
 
 @server_app.command("certs")

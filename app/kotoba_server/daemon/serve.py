@@ -31,11 +31,13 @@ from kotoba_server.logs import configure_logs
 from kotoba_server.private_files import close_to_others, write_privately
 from kotoba_server.settings import NodeSettings, SettingError, load_settings
 from kotoba_server.settings.listing import listed_settings
+from kotoba_server.settings.oidc import read_oidc_file
 from kotoba_server.tls import BadCertificate, NodeTls, TlsFiles
 from kotoba_server.traces import start_traces
 
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
+    from kotoba_server.gateway.access.tokens import SingleSignOn
     from kotoba_server.gateway.main import Gateway
     from kotoba_server.http.server import ProtocolFactory
     from kotoba_server.peers.transport import HttpTransport
@@ -153,7 +155,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
         lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
         _import_server(settings)
-        cluster = _compose(settings, transport, tls, lacks, wants_keys=wants_keys)
+        sign_on = _single_sign_on(settings)
+        cluster = _compose(settings, transport, tls, lacks, sign_on, wants_keys=wants_keys)
         if tls is not None:
             tls.on_refused = cluster.report_certificate
         _print_introduction(settings, _insecurity(lacks))
@@ -165,6 +168,7 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     except KotobaError as error:
         raise CommandFailed(f"cannot start: {error}") from None
     following = _follow_certificates(tls, transport.supervisor)
+    refreshing = transport.supervisor.start("signing keys", sign_on.run) if sign_on else None
     announcing = spawn(_announce(cluster, settings))
     try:
         await stopped.wait()
@@ -176,6 +180,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     finally:
         announcing.cancel()
         following.cancel()
+        if refreshing is not None:
+            refreshing.cancel()
         await cluster.stop()
     _say("stopped")
 
@@ -207,6 +213,15 @@ def _follow_certificates(tls: NodeTls | None, supervisor: Supervisor) -> asyncio
     return supervisor.start("certificate reload", tls.follow)
 
 
+def _single_sign_on(settings: NodeSettings) -> SingleSignOn | None:
+    if settings.oidc_file is None:
+        return None
+    from kotoba_server.gateway.access.tokens import SingleSignOn
+    from kotoba_server.peers.http_get import http_get
+
+    return SingleSignOn(read_oidc_file(settings.oidc_file), http_get)
+
+
 def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     # Imported late, so that a wrong option is reported before half a second of imports.
     from kotoba_server.peers.transport import HttpTransport
@@ -236,6 +251,7 @@ def _compose(
     transport: HttpTransport,
     tls: NodeTls | None,
     lacks: list[str],
+    sign_on: SingleSignOn | None,
     *,
     wants_keys: bool,
 ) -> KotobaCluster:
@@ -249,6 +265,8 @@ def _compose(
         known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()))
         if tls is not None:
             known.certificate = Certificate(int(tls.left_s), is_refused=tls.problem is not None)
+        if sign_on is not None:
+            known.oidc_fingerprint, known.oidc_problems = sign_on.fingerprint, sign_on.problems()
         return known
 
     cluster = KotobaCluster(
@@ -289,6 +307,7 @@ def _compose(
         trusted_proxies=settings.trusted_proxies,
         cautions=cautions,
         wants_keys=wants_keys,
+        sign_on=sign_on,
         certificate_expires_at=lambda: None if tls is None else tls.expires_at,
     )
     transport.prompt = gateway.prompt

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from time import perf_counter
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from fastapi import Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
@@ -24,7 +24,6 @@ from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.common.release import VERSION
-from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.common.reports.tracing import is_traced
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.common.scheduling import scheduler
@@ -41,6 +40,7 @@ from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import document_prefix, with_neo4j_database, without_prefix
+from kotoba_server.gateway.discovery import cors_headers, discovery
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.neo4j.errors import error_json, errors_response
@@ -94,6 +94,9 @@ from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.request_ids import with_id
 
+if TYPE_CHECKING:
+    from kotoba_server.gateway.access.tokens import SingleSignOn
+
 __all__ = ["Gateway", "create_api", "create_app"]
 
 TITLE: Final = "Kotoba"
@@ -119,6 +122,7 @@ If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browse
 `{"key": "<key>"}` as the first message of a WebSocket. The roles are `reader`, `writer` and
 `admin`; each includes the ones before it. A user sends HTTP Basic instead, or
 `{"user": "<name>", "password": "<password>"}`, and needs the equivalent privileges.
+A single sign-on token is sent like a key.
 """
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _UNTRACED_PATHS: Final = ("/livez", "/readyz", "/readyz/caught-up", "/metrics", "/metrics/targets")
@@ -138,6 +142,7 @@ def create_app(
     root_path: str = "",
     trusted_proxies: Collection[str] = (),
     internal: ASGIApp | None = None,
+    sign_on: SingleSignOn | None = None,
 ) -> Gateway:
     """Create the ASGI application that serves ``database``.
 
@@ -151,13 +156,15 @@ def create_app(
       ``/graph``.
     - ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is trusted.
     - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
+    - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
-    access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys)
+    access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys, sign_on=sign_on)
     bodies = Bodies(access, database.config.limits, database.memory)
     handlers = DataHandlers(database, access, bodies, forward_default=forward_default)
     api.state.database = database
+    api.state.sign_on = sign_on
     api.state.metrics = metrics
     api.state.cautions = cautions
     api.state.bodies = bodies
@@ -252,6 +259,10 @@ def create_api() -> FastAPI:
 
 
 async def _root(request: Request) -> Response:
+    if request.scope["state"]["need"] is OPEN:
+        response = to_fastapi(json_response(_discovery(request)))
+        response.headers.update(cors_headers(request.headers.get("origin")))
+        return response
     links = {
         "docs": "/docs",
         "openapi": "/openapi.json",
@@ -267,17 +278,12 @@ async def _root(request: Request) -> Response:
     return to_fastapi(json_response(document | _discovery(request)))
 
 
-def _discovery(request: Request) -> dict[str, str]:
+def _discovery(request: Request) -> dict[str, Any]:
     """Return the fields by which Neo4j's clients find its APIs."""
     database = f"{neo4j.root_url(request)}/db/{{databaseName}}"
-    edition, bolt = request.app.state.database.discovery()
-    found = {"query": f"{database}/query/v2", "transaction": f"{database}/tx"}
-    if bolt is not None:
-        if bolt.startswith(("0.0.0.0:", "[::]:")):
-            host = request.url.netloc.removesuffix(f":{request.url.port}")
-            bolt = f"{host}:{bolt.rpartition(':')[2]}"
-        found |= {"bolt_direct": f"bolt://{bolt}", "bolt_routing": f"neo4j://{bolt}"}
-    return {**found, "neo4j_version": COMPATIBLE_VERSION, "neo4j_edition": edition}
+    apis = {"query": f"{database}/query/v2", "transaction": f"{database}/tx"}
+    state = request.app.state
+    return apis | discovery(state.database, state.sign_on, request.url.netloc)
 
 
 def _operation_id(route: APIRoute) -> str:
@@ -305,6 +311,7 @@ class Gateway:
         self.time_slice: Callable[[], TimeSlice] = api.state.bodies.time_slice
         self.parameter_memory: ParameterMemory = api.state.bodies.parameter_memory
         self.access = access
+        self.sign_on: SingleSignOn | None = api.state.sign_on
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
         self.metrics = metrics
@@ -357,14 +364,18 @@ class Gateway:
 
     async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check origin and access before the body is read."""
-        if scope["path"] == "/" and wants_dashboard(scope):
-            scope = {**scope, "path": DASHBOARD}
+        need = None
+        if scope["path"] == "/":
+            if wants_dashboard(scope):
+                scope = {**scope, "path": DASHBOARD}
+            elif self.sign_on is not None and b"authorization" not in dict(scope["headers"]):
+                need = OPEN
         try:
             self.origins.check(scope)
             if self._handlers.is_draining and not scope["path"].startswith(_SERVED_WHILE_DRAINING):
                 raise Draining
             try:
-                self.access.admit(scope)
+                self.access.admit(scope, need)
             except PasswordUnchecked:
                 await self.access.log_in(scope)
                 self.access.admit(scope)
@@ -382,7 +393,7 @@ class Gateway:
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         send = self.access.audit.audited(scope, send)
         serve = self._serve_named if "served" in scope else self._serve
-        OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).name)))
+        OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).tenant)))
         self._in_flight += 1
         try:
             with scheduler.Request():

@@ -62,6 +62,8 @@ __all__ = [
     "HttpResponse",
     "MethodNotAllowed",
     "RateLimited",
+    "TokenExpired",
+    "TokenRefused",
     "Unauthorized",
     "UnsupportedMediaType",
     "ascii_header",
@@ -105,6 +107,14 @@ class Unauthorized(RequestError):
     code = "unauthorized"
     status = 401
     title = "Unauthorized"
+
+
+class TokenRefused(Unauthorized):
+    """A single sign-on token is not accepted. The message is audited, so it must omit the token."""
+
+
+class TokenExpired(TokenRefused):
+    """Makes Neo4j's drivers fetch a new token and retry."""
 
 
 class RateLimited(RetryError):

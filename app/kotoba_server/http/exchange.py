@@ -30,6 +30,8 @@ CACHED_HEADER_BYTES_MAX: Final = 1 << 10
 """Largest header block that is cached. Clients repeat their headers, but the parsed form takes up
 to 25 times the space.
 """
+CACHED_LINES_MAX: Final = 32
+"""A larger block is cached too if it has few lines, as one with a single sign-on token does."""
 DIGITS_MAX: Final = 9
 
 _METHODS: Final = {b"GET": "GET", b"POST": "POST"}
@@ -75,7 +77,8 @@ def read_whole(data: bytes) -> WholeRequest | None:
         return None
     if not path.startswith(b"/") or path.startswith((b"//", PEERS)) or (mark and not query_string):
         return None
-    known = (_read_again if len(lines) <= CACHED_HEADER_BYTES_MAX else _read_headers)(lines)
+    is_cached = len(lines) <= CACHED_HEADER_BYTES_MAX or lines.count(b"\n") < CACHED_LINES_MAX
+    known = (_read_again if is_cached else _read_headers)(lines)
     if known is None or known[1] != len(body):
         return None
     return WholeRequest(method, path, query_string, known[0], body)

@@ -31,6 +31,7 @@ from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIO
 
 from cluster_core.common.types import NodeId
 from cluster_core.errors import HeadersTooLarge, KotobaError, Overloaded, RetryError
+from kotoba_server.client_settings import TOKEN_BYTES_MAX
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate
 from kotoba_server.http.exchange import (
     PEERS,
@@ -52,8 +53,8 @@ CHUNKS_MAX: Final = 8 << 10
 """Body chunks allowed in one read, which has at most 256 KiB. Each costs a microsecond or more, and
 only an attacker averages less than 32 bytes per chunk.
 """
-WEBSOCKET_BYTES_PER_S_MAX: Final = 16 << 10
-"""Bytes that a WebSocket client may send per second. It needs only an API key and occasional pongs,
+WEBSOCKET_BYTES_PER_S_MAX: Final = TOKEN_BYTES_MAX + (8 << 10)
+"""Bytes that a WebSocket client may send per second. It needs only a token and occasional pongs,
 while each 10-byte ping costs 10 µs and a reply.
 """
 PIPELINED_MAX: Final = 256

@@ -21,6 +21,7 @@ import uvicorn
 from cluster_core.common.resources import descriptors
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen
+from kotoba_server.client_settings import TOKEN_BYTES_MAX
 from kotoba_server.http.connections import (
     HEAD_S_MAX,
     Connections,
@@ -42,8 +43,8 @@ ProtocolFactory = Callable[[Connections, ServerRegistry], Any]
 Like uvicorn's protocols, it adds itself and its tasks to the registry.
 """
 
-MESSAGE_BYTES_MAX: Final = 4 << 10
-"""Limit on a WebSocket message from a client, which needs only short ones."""
+MESSAGE_BYTES_MAX: Final = TOKEN_BYTES_MAX + (4 << 10)
+"""Limit on a WebSocket message from a client, which sends only its credentials."""
 DRAIN_POLL_S: Final = 0.01
 
 GRACE_S: Final = 1

@@ -1,4 +1,4 @@
-"""HTTP client of ``LOAD CSV``. It implements ``ports.HttpGet``.
+"""HTTP client of ``LOAD CSV`` and single sign-on. It implements ``ports.HttpGet``.
 
 It uses httpx's bare transport, which follows no redirect, takes no proxy or credentials from the
 environment, keeps no cookies and logs no URL.
@@ -20,7 +20,7 @@ from cluster_core.errors import Unreachable
 __all__ = ["http_get"]
 
 CONNECT_S: Final = 10.0
-"""The statement's timeout bounds all other waits."""
+"""The caller's timeout bounds all other waits."""
 _HEADERS: Final = {
     "accept": "*/*",
     "accept-encoding": "identity",

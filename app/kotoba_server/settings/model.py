@@ -26,6 +26,7 @@ from kotoba_server.settings.core import (
     setting_field,
 )
 from kotoba_server.settings.memory import default_memory_bytes, resolve_percentage
+from kotoba_server.settings.oidc import check_oidc_file
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -137,6 +138,9 @@ class _ProcessSettings(BaseSettings):
     """The first admin's API key itself. --admin-key-file takes precedence."""
     auth: SecretStr | None = setting_field(None, Subject.SECURITY)
     """The first admin user's name/password itself, or `none`. --auth-file takes precedence."""
+    oidc_file: Path | None = setting_field(None, Subject.SECURITY)
+    """File with Neo4j's dbms.security.oidc.* settings, the same on all servers. Tokens of these
+    identity providers then work like API keys. Default: no single sign-on."""
     tls_shared_name: str | None = setting_field(None, Subject.SECURITY)
     """DNS name in a certificate that all servers share, as the pods of one template do. Peers are
     then the holders of a certificate from --tls-ca with exactly this name. Default: each server has
@@ -198,6 +202,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_admin_key = field_validator("admin_key")(check_api_key)
     _check_auth = field_validator("auth")(check_auth)
     _check_auth_file = field_validator("auth_file")(check_auth_file)
+    _check_oidc_file = field_validator("oidc_file")(check_oidc_file)
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)

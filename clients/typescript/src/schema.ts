@@ -2153,6 +2153,14 @@ export interface components {
             or: components["schemas"]["Where"][];
         };
         /**
+         * AuthConfig
+         * @description Present with single sign-on. A request without credentials then gets only Neo4j's fields.
+         */
+        AuthConfig: {
+            /** Oidc Providers */
+            oidc_providers: components["schemas"]["OidcProvider"][];
+        };
+        /**
          * Backup
          * @description One backup. Its kind and time range are known once it is `copying`.
          */
@@ -3810,7 +3818,7 @@ export interface components {
             databases?: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "index_missing" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "index_missing" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "oidc_differs" | "oidc_unreachable" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -4534,6 +4542,36 @@ export interface components {
              * @example NaN
              */
             float: string;
+        };
+        /**
+         * OidcProvider
+         * @description An identity provider. Its endpoints are absent until the server has reached it.
+         */
+        OidcProvider: {
+            /** Id */
+            id: string;
+            /** Name */
+            name: string;
+            /** Auth Flow */
+            auth_flow: string;
+            /** Params */
+            params: {
+                [key: string]: string;
+            };
+            /** Config */
+            config: {
+                [key: string]: string;
+            };
+            /**
+             * Auth Endpoint
+             * @default
+             */
+            auth_endpoint?: string;
+            /**
+             * Token Endpoint
+             * @default
+             */
+            token_endpoint?: string;
         };
         Operation: components["schemas"]["CreateNode"] | components["schemas"]["UpdateNode"] | components["schemas"]["DeleteNode"] | components["schemas"]["CreateEdge"] | components["schemas"]["UpdateEdge"] | components["schemas"]["DeleteEdge"] | components["schemas"]["MergeNode"] | components["schemas"]["MergeEdge"];
         /**
@@ -5366,6 +5404,7 @@ export interface components {
              * @default
              */
             neo4j_edition?: string;
+            auth_config?: components["schemas"]["AuthConfig"] | null;
         };
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
         /**
@@ -6256,6 +6295,7 @@ export interface components {
 }
 export type AllOf = components['schemas']['AllOf'];
 export type AnyOf = components['schemas']['AnyOf'];
+export type AuthConfig = components['schemas']['AuthConfig'];
 export type Backup = components['schemas']['Backup'];
 export type BackupJob = components['schemas']['BackupJob'];
 export type BackupJobsAnswer = components['schemas']['BackupJobsAnswer'];
@@ -6361,6 +6401,7 @@ export type NodeKey = components['schemas']['NodeKey'];
 export type NodeLoad = components['schemas']['NodeLoad'];
 export type NonFinite = components['schemas']['NonFinite'];
 export type NonFiniteName = components['schemas']['NonFiniteName'];
+export type OidcProvider = components['schemas']['OidcProvider'];
 export type Operation = components['schemas']['Operation'];
 export type OperationAnswer = components['schemas']['OperationAnswer'];
 export type Operator = components['schemas']['Operator'];

@@ -26,6 +26,7 @@ from cluster_core.common.security.principals import (
     USER_PREFIX,
     Principal,
     Privilege,
+    TokenRoles,
 )
 from cluster_core.common.types import Digest, Timestamp
 
@@ -33,6 +34,7 @@ __all__ = ["UNRESTRICTED", "Principal", "Principals", "Privilege", "key_principa
 
 _ROLE_SETS_MAX: Final = 2_048
 """Bounds the cache of effective privileges, since tokens may combine roles in any way."""
+_TOKENS_MAX: Final = 8_192
 
 _OF_KEY: Final[dict[Role, frozenset[Privilege]]] = {
     "reader": frozenset(("access", "read")),
@@ -55,6 +57,7 @@ class Principals:
             key = limited.key
             self._keys[key.id] = key, key_principal(key, limited.databases)
         self._resolved: dict[str, Principal] = {}
+        self._of_tokens: dict[TokenRoles, Principal] = {}
         self._effective: dict[tuple[tuple[str, ...], str | None], Effective] = {}
 
     def of_key(self, digest: Digest) -> tuple[ApiKey, Principal] | None:
@@ -71,6 +74,8 @@ class Principals:
 
     def current(self, principal: Principal) -> Principal | None:
         """Return the present state of a principal, or None if its credentials were revoked."""
+        if (token := principal.token) is not None:
+            return self._of_tokens.get(token) or self._resolve_token(principal, token)
         if not principal.is_user:
             found = self._keys.get(principal.id)
             return None if found is None else found[1]
@@ -88,7 +93,9 @@ class Principals:
         Nobody may impersonate an administrator. An API key has no grants, although its role has
         the name of a user's.
         """
-        actor = self.current(caller) if caller.id.startswith(USER_PREFIX) else caller
+        actor = (
+            self.current(caller) if caller.token or caller.id.startswith(USER_PREFIX) else caller
+        )
         if actor is None or not actor.is_user or actor.must_change_password:
             return None
         target = self.of_user(name)
@@ -121,6 +128,15 @@ class Principals:
             uid=id,
             policies=found.policies,
         )
+
+    def _resolve_token(self, login: Principal, token: TokenRoles) -> Principal | None:
+        if token.must_exist and any(role not in self.roles for role in token.names):
+            return None
+        if len(self._of_tokens) >= _TOKENS_MAX:
+            self._of_tokens.clear()
+        principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
+        self._of_tokens[token] = principal
+        return principal
 
     def _resolve(self, user: User) -> Principal:
         principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)

@@ -232,6 +232,8 @@ class Users:
         """Change the client's own password. A wrong ``old`` counts as a failed login."""
         if not client.principal.is_user:
             raise InvalidRequest("Only a user has a password, and this client logged in as none")
+        if client.principal.token is not None:
+            raise InvalidRequest("You signed in through an identity provider. Change it there")
         if old == new:
             raise InvalidRequest("Old password and new password cannot be the same")
         require_valid_password(new)
@@ -462,7 +464,8 @@ def _host_of(client: ClientInfo | None) -> str:
 
 
 def _is_own(name: str, client: ClientInfo) -> bool:
-    return client.principal.is_user and client.principal.name == name
+    principal = client.principal
+    return principal.is_user and principal.token is None and principal.name == name
 
 
 def _require_other(name: str, client: ClientInfo | None, verb: str) -> None:

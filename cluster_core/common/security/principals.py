@@ -11,12 +11,14 @@ from cluster_core.common.security.read_policy import ReadPolicy
 __all__ = [
     "ALL_DATABASES",
     "DEFAULT_HOME",
+    "OIDC_PREFIX",
     "PRIVILEGES",
     "UNRESTRICTED",
     "USER_PREFIX",
     "Permission",
     "Principal",
     "Privilege",
+    "TokenRoles",
 ]
 
 Privilege = Literal["access", "read", "write", "index", "constraint"]
@@ -28,6 +30,16 @@ ALL_DATABASES: Final = "*"
 DEFAULT_HOME: Final = "neo4j"
 """The database of a principal without a home database of its own."""
 USER_PREFIX: Final = "user:"
+OIDC_PREFIX: Final = "oidc:"
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class TokenRoles:
+    """The roles that one single sign-on token claims. Its identity is that token's cache key."""
+
+    names: tuple[str, ...]
+    must_exist: bool
+    """True if an operator's mapping names them. A missing role may then have held a denial."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +48,7 @@ class Principal:
 
     name: str
     id: str
-    """A key's id, or ``user:<name>``. It is empty if nobody was authenticated."""
+    """A key's id, ``user:<name>`` or ``oidc:<provider>:<sub>``; empty without authentication."""
     roles: tuple[str, ...] = ()
     privileges: Mapping[str, frozenset[Privilege]] = field(default_factory=dict)
     """The effective privileges by database. ``ALL_DATABASES`` stands for those not listed."""
@@ -54,6 +66,13 @@ class Principal:
     """By database, like ``privileges``. Where it has a policy, it has only ``access``: every check
     for ``read`` then refuses it, and only code that applies the policy asks :meth:`may_match`.
     """
+    token: TokenRoles | None = None
+    """Set for the user of an identity provider, who is unrelated to any native user of its name."""
+    tenant: str = field(init=False)
+    """Its name in shared limits."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "tenant", self.name if self.token is None else self.id)
 
     @property
     def idempotency_scope(self) -> str:

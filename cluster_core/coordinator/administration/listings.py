@@ -153,11 +153,16 @@ async def _held_by_users(request: Request, names: list[Any] | None = None) -> li
         raise Forbidden("Permission denied: the privileges of another user require the role admin")
     accounts = (await _credentials(request)).accounts
     roles, user_names = accounts.roles_by_name(), accounts.user_names()
+    holders: dict[str, Iterable[str]]
+    if own.token is not None and (names is None or not request.client.is_admin):
+        holders = {own.name: own.roles}  # a native user of that name is someone else
+    else:
+        holders = {user.name: _roles_of(user) for user in _sorted_users(accounts)}
     return [
-        _Held(form, role, user.name)
-        for user in _sorted_users(accounts)
-        if user.name in wanted
-        for role in sorted(_roles_of(user))
+        _Held(form, role, name)
+        for name, held_roles in holders.items()
+        if name in wanted
+        for role in sorted(held_roles)
         if role in roles
         for form in forms_of(roles[role], user_names)
     ]

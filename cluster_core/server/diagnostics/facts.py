@@ -81,6 +81,8 @@ Code = Literal[
     "follower_silent",
     "insecure",
     "keys_bypassed",
+    "oidc_differs",
+    "oidc_unreachable",
     "certificate_expires",
     "certificate_refused",
     "versions_differ",
@@ -123,6 +125,10 @@ class Surroundings(msgspec.Struct, array_like=True):
     keys_bypassed: bool = False
     """True if any client can pose as a peer, and so bypass API keys."""
     certificate: Certificate | None = None
+    oidc_fingerprint: str = ""
+    """A hash of the single sign-on settings; empty without any."""
+    oidc_problems: dict[str, str] = {}
+    """The reason for each identity provider whose keys or metadata cannot be fetched."""
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):

@@ -17,6 +17,7 @@ from cluster_core.server.diagnostics import (
     host,
     members,
     replicas,
+    sign_on,
     standby,
     statements,
     tenants,
@@ -62,6 +63,8 @@ _RULES: Final[tuple[_Rule, ...]] = (
     host.certificates,
     host.insecure,
     host.keys_bypassed,
+    sign_on.oidc_differs,
+    sign_on.oidc_unreachable,
     replicas.rebalancing_paused,
     host.versions_differ,
 )

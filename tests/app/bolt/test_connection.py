@@ -267,7 +267,7 @@ async def test_a_disconnect_rolls_back_the_transaction(port: Port, database: Fak
 async def test_the_message_size_limit_is_lower_before_authentication(port: Port) -> None:
     stranger, client = await port.stranger(), await port.client("reader")
     stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
-    assert "exceeds 4096 bytes" in (await stranger.next())[1]["message"]
+    assert "exceeds 20480 bytes" in (await stranger.next())[1]["message"]
     assert await (await port.stranger()).ask((HELLO, {"a": [0] * 200}), ALL) == [INVALID, "END"]
     assert await client.ask(run("RETURN"), ALL, run("x" * (5 << 20)), ALL) == [
         OK,

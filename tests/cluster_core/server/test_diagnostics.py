@@ -403,6 +403,14 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         around("node1", [], True),
         [("warning", "keys_bypassed", "any client of node1 can pose as a peer")],
     ),
+    (
+        with_report("node1", surroundings=Surroundings(oidc_fingerprint="0a1b")),
+        [("warning", "oidc_differs", "the servers have different single sign-on settings: 0a1b")],
+    ),
+    (
+        with_report("node1", surroundings=Surroundings(oidc_problems={"corp": "timeout"})),
+        [("warning", "oidc_unreachable", "node1 cannot fetch from the identity provider corp: t")],
+    ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (
         around("node1", [], False, Certificate(5 * 86_400)),

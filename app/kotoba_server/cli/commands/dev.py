@@ -25,6 +25,7 @@ from kotoba_server.daemon.dev_cluster import (
     free_run,
 )
 from kotoba_server.daemon.startup_watch import POLL_S, StartupWatch
+from kotoba_server.settings.oidc import check_oidc_file
 
 __all__ = ["dev"]
 
@@ -41,11 +42,15 @@ def dev(
     data_dir: Path | None,
     bolt_port: int | None = None,
     settings: Mapping[str, object] | None = None,
+    oidc_file: Path | None = None,
 ) -> None:
     """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
 
     ``settings`` are those of ``LOAD CSV``, exports, backups and isolation.
     """
+    if oidc_file is not None:
+        _check_sign_on(oidc_file, is_new=data_dir is None or not any(data_dir.glob("*")))
+        settings = {**(settings or {}), "oidc_file": oidc_file.absolute()}
     _check_ports(port, nodes)
     stopped = _stop_event()
     console = Console(highlight=False)
@@ -71,6 +76,17 @@ def dev(
             console.print("stopping …")
     except ClusterFailed as error:
         raise CommandFailed(_one_line(error)) from None
+
+
+def _check_sign_on(oidc_file: Path, *, is_new: bool) -> None:
+    try:
+        check_oidc_file(oidc_file)
+    except ValueError as error:
+        raise CommandFailed(f"--oidc-file: {error}", exit_code=2) from None
+    if is_new and all(os.environ.get(name, "") in ("", "none") for name in _FIRST_USER):
+        raise CommandFailed(
+            "--oidc-file needs a first administrator: set KOTOBA_AUTH=name/password", exit_code=2
+        )
 
 
 def _check_ports(first: int, count: int) -> None:

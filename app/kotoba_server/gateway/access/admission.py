@@ -29,6 +29,7 @@ from kotoba_server.gateway.problems import Forbidden, RateLimited
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Statement
+    from kotoba_server.gateway.access.tokens import SingleSignOn
 
 __all__ = ["Access", "database_of", "note_write", "require_still", "used_by"]
 
@@ -63,7 +64,7 @@ def require_still(identity: Principal, used: Iterable[tuple[Permission, str]]) -
 class Access:
     """Applies authentication, roles and rate limits to the requests of one server.
 
-    ``routes`` are FastAPI's. For ``wants_keys`` see :class:`Authenticator`.
+    ``routes`` are FastAPI's. For ``wants_keys`` and ``sign_on`` see :class:`Authenticator`.
     """
 
     def __init__(
@@ -73,9 +74,10 @@ class Access:
         audit: AuditLog,
         *,
         wants_keys: bool = False,
+        sign_on: SingleSignOn | None = None,
     ) -> None:
         self.audit: Final = Auditor(audit)
-        self._authenticator = Authenticator(database, wants_keys=wants_keys)
+        self._authenticator = Authenticator(database, wants_keys=wants_keys, sign_on=sign_on)
         self._routes = RouteTable(routes)
         self._limits = RateLimits(database.config.limits)
 
@@ -98,7 +100,7 @@ class Access:
         return identity
 
     async def log_in(self, scope: Scope, need: Need | None = None) -> None:
-        """Check a request's password. Raises Unauthorized, LoginThrottled or Overloaded."""
+        """Check a request's password or token; see :meth:`Authenticator.log_in`."""
         await self._authenticator.log_in(scope, need or self._routes.need_of(scope))
 
     async def log_in_and_admit(self, scope: Scope, need: Need | None = None) -> Principal:
@@ -178,11 +180,11 @@ class Access:
         if identity.id:
             self._limits.usage_of(identity).bytes.spend(size)
 
-    def check(self, scope: Scope) -> None:
+    def check(self, scope: Scope, *, outlives_token: bool = True) -> None:
         """Repeat authentication and authorization for a long-running request. Takes 2 µs."""
         state = scope["state"]
         need = state["need"]
-        identity = self._authenticator.identify(scope, need)
+        identity = self._authenticator.identify(scope, need, has_begun=outlives_token)
         if identity is not state["identity"]:  # a principal is immutable
             authorize(identity, need, database_of(scope))
             require_still(identity, state.get("used", ()))

@@ -14,7 +14,7 @@ from cluster_core.common.security.redaction import redacted
 from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.authentication import VISITOR, PasswordUnchecked, identity_of
-from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized
+from kotoba_server.gateway.problems import Forbidden, RateLimited, TokenRefused, Unauthorized
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 
 __all__ = ["Auditor", "skip_audit"]
@@ -49,7 +49,8 @@ class Auditor:
             return
         if isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled):
             identity: Principal = scope.get("state", {}).get("identity", VISITOR)
-            self._log.refused(scope, error.code, identity.id)
+            reason = error.detail if isinstance(error, TokenRefused) else ""
+            self._log.refused(scope, error.code, identity.id, reason)
 
     def audited(self, scope: Scope, send: Send) -> Send:
         """Wrap ``send`` to record the response status if the route requires an admin.

@@ -1,7 +1,8 @@
-"""Authentication: identifies a request by the API key or password in its Authorization header.
+"""Authentication: identifies a request by the key, token or password in its Authorization header.
 
-A password is first tried as an API key, whatever the name. Only checking a user's password has to
-wait. Its result is kept as ``scope["state"]["login"]``, which later checks renew.
+A password is first tried as an API key or a token, whatever the name. Only checking a user's
+password or a new token has to wait. The result is kept in ``scope["state"]``, as ``login`` or
+``token``, and later checks renew it.
 
 A 401 never offers Basic, so a browser neither prompts for a password nor remembers one.
 """
@@ -10,19 +11,26 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache, partial
 from hashlib import sha256
 from secrets import token_urlsafe
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from starlette.types import Scope
 
 from cluster_core.common.reports.activity import ClientInfo
-from cluster_core.common.security.principals import Principal
+from cluster_core.common.security.passwords import PASSWORD_LENGTH_MAX
+from cluster_core.common.security.principals import Principal, TokenRoles
 from cluster_core.common.types import Digest
+from cluster_core.errors import KotobaError
+from kotoba_server.client_settings import TOKEN_BYTES_MAX, is_token
 from kotoba_server.gateway.access.roles import Need
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import Forbidden, Unauthorized
+from kotoba_server.gateway.problems import Forbidden, TokenExpired, TokenRefused, Unauthorized
+
+if TYPE_CHECKING:
+    from kotoba_server.gateway.access.tokens import SingleSignOn, VerifiedToken
 
 __all__ = [
     "VISITOR",
@@ -35,11 +43,19 @@ __all__ = [
     "new_key",
 ]
 
-KEY_BYTES_MAX: Final = 256
-AUTHORIZATION_BYTES_MAX: Final = 2_000
-"""Fits the longest name and password, in UTF-8 and Base64."""
+AUTHORIZATION_BYTES_MAX: Final = TOKEN_BYTES_MAX * 3 // 2
+"""Fits the longest name with a token as its password, in Base64."""
 _NAME_LENGTH_MAX: Final = 64
 _WRONG_PASSWORD: Final = "The user name, password or API key is wrong, or the user is suspended"
+_TOO_LONG: Final = f"The credentials are too long: a token may have {TOKEN_BYTES_MAX} bytes"
+_EXPOSED_WHILE_OPEN: Final = (
+    "This cluster has no API keys yet, nor users, and other machines can reach this "
+    "server. Create the first one at a server that listens on 127.0.0.1"
+)
+_SIGN_ON_WHILE_OPEN: Final = (
+    "Single sign-on needs a first administrator, and this cluster has no API keys or users. "
+    "Create one at a server without --oidc-file, or start a new cluster with KOTOBA_AUTH"
+)
 
 VISITOR: Final = Principal("", "")
 """The identity of a request to a public route."""
@@ -68,23 +84,31 @@ def identity_of(scope: Mapping[str, Any]) -> Principal:
 
 
 class PasswordUnchecked(Unauthorized):
-    """The request has a password, and can be admitted only after :meth:`Authenticator.log_in`."""
+    """The request has a password or a new token, and first needs :meth:`Authenticator.log_in`."""
 
 
 class Authenticator:
     """Looks up keys and users in this server's replica of the catalog.
 
-    With ``wants_keys``, every request is refused while the cluster is open.
+    With ``wants_keys`` or ``sign_on``, every request is refused while the cluster is open.
     """
 
-    def __init__(self, database: Database, *, wants_keys: bool) -> None:
+    def __init__(
+        self, database: Database, *, wants_keys: bool, sign_on: SingleSignOn | None = None
+    ) -> None:
         self._database = database
-        self._wants_keys = wants_keys
+        self._wants_keys = wants_keys or sign_on is not None
+        self._sign_on = sign_on
 
-    def identify(self, scope: Scope, need: Need) -> Principal:
-        """Return the request's principal without hashing a password. Raises Unauthorized."""
+    def identify(self, scope: Scope, need: Need, *, has_begun: bool = False) -> Principal:
+        """Return the request's principal without hashing a password. Raises Unauthorized.
+
+        Work that ``has_begun`` may outlive its token.
+        """
         if need.role is None:
             return VISITOR
+        if "token" in scope["state"]:
+            return self._user_of(scope["state"]["token"], need, has_begun=has_begun)
         if (login := scope["state"].get("login")) is not None:
             identity = self._database.renew_login(login, may_be_old=need.may_be_old)
             if identity is None:
@@ -96,30 +120,78 @@ class Authenticator:
         if identity is not None and (identity.id or not self._wants_keys):
             return identity
         if identity is not None:
-            raise Unauthorized(
-                "This cluster has no API keys yet, nor users, and other machines can reach this "
-                "server. Create the first one at a server that listens on 127.0.0.1"
-            )
-        if digest is not None:
-            raise Unauthorized("This API key is unknown, was revoked, or has expired")
-        if (basic := _basic_credentials(authorization)) is None:
-            raise Unauthorized("An API key or a password is needed in the Authorization header")
-        self._require_own_page(scope)
-        digest = digest_of(basic[1].strip())
-        identity = self._database.authenticate_key(digest, may_be_old=need.may_be_old)
-        if identity is None:
-            raise PasswordUnchecked(_WRONG_PASSWORD)
-        return identity
+            raise Unauthorized(_SIGN_ON_WHILE_OPEN if self._sign_on else _EXPOSED_WHILE_OPEN)
+        is_bearer = digest is not None
+        if digest is None:
+            if (basic := _basic_credentials(authorization)) is None:
+                raise _no_credentials(scope)
+            self._require_own_page(scope)
+            digest = digest_of(basic[1].strip())
+            if identity := self._database.authenticate_key(digest, may_be_old=need.may_be_old):
+                return identity
+        if self._sign_on is not None and (token := self._sign_on.cached(digest)):
+            scope["state"]["token"] = token
+            return self._user_of(token, need, has_begun=False)
+        if is_bearer and not is_token(_bearer_secret(authorization)):
+            advice = ". A single sign-on token must be a signed JWT" if self._sign_on else ""
+            raise Unauthorized(f"This API key is unknown, was revoked, or has expired{advice}")
+        raise PasswordUnchecked(_WRONG_PASSWORD)
 
     async def log_in(self, scope: Scope, need: Need) -> None:
-        """Check the request's password. Raises Unauthorized, LoginThrottled or Overloaded."""
-        basic = _basic_credentials(_authorization_of(scope))
-        assert basic is not None
+        """Check the request's password or token.
+
+        Raises Unauthorized, LoginThrottled, Overloaded or Unavailable.
+        """
+        authorization = _authorization_of(scope)
+        basic = _basic_credentials(authorization)
+        secret = _bearer_secret(authorization) if basic is None else basic[1].strip()
+        if not is_token(secret):
+            if not await self._try_password(basic, scope, need):
+                raise Unauthorized(_WRONG_PASSWORD)
+            return
+        try:
+            scope["state"]["token"] = await self._verify(secret)
+        except KotobaError:
+            may_be_password = len(secret) <= PASSWORD_LENGTH_MAX
+            if not (may_be_password and await self._try_password(basic, scope, need)):
+                raise
+
+    async def _try_password(self, basic: tuple[str, str] | None, scope: Scope, need: Need) -> bool:
+        if basic is None:
+            return False
         host = (scope.get("client") or ("",))[0]
         login = await self._database.log_in(*basic, host=host, may_be_old=need.may_be_old)
-        if login is None:
-            raise Unauthorized(_WRONG_PASSWORD)
         scope["state"]["login"] = login
+        return login is not None
+
+    async def _verify(self, token: str) -> VerifiedToken:
+        if self._sign_on is None:
+            raise TokenRefused("This server accepts no tokens, because it has no --oidc-file")
+        if len(token) > TOKEN_BYTES_MAX:
+            raise TokenRefused(_TOO_LONG)
+        return await self._sign_on.verify(token, digest_of(token))
+
+    def _user_of(self, token: VerifiedToken, need: Need, *, has_begun: bool) -> Principal:
+        if not has_begun:
+            assert self._sign_on is not None
+            now = self._sign_on.now()
+            if now >= token.expires_at:
+                raise TokenExpired("The token has expired")
+            if now >= token.provider.trusted_until:
+                raise token.provider.unavailable()
+        if token.key.is_withdrawn:
+            raise TokenRefused("The identity provider has withdrawn the key that signed the token")
+        identity = self._database.renew_login(token.login, may_be_old=need.may_be_old)
+        if identity is None:
+            missing = ", ".join(self._missing_roles(token.login))
+            raise TokenRefused(f"The token's groups map to a role that does not exist: {missing}")
+        return identity
+
+    def _missing_roles(self, login: Principal) -> list[str]:
+        assert login.token is not None
+        lenient = replace(login, token=TokenRoles(login.token.names, must_exist=False))
+        existing = (self._database.renew_login(lenient, may_be_old=True) or login).roles
+        return [role for role in login.token.names if role not in existing]
 
     def lacks_key(self, scope: Scope, need: Need) -> bool:
         """Return True if credentials are required and the headers contain none."""
@@ -157,11 +229,21 @@ def _authorization_of(scope: Scope) -> bytes:
     return b"" if given is None or len(given) > AUTHORIZATION_BYTES_MAX else given
 
 
+def _no_credentials(scope: Scope) -> Unauthorized:
+    if len(dict(scope["headers"]).get(b"authorization", b"")) > AUTHORIZATION_BYTES_MAX:
+        return TokenRefused(_TOO_LONG)
+    return Unauthorized("An API key or a password is needed in the Authorization header")
+
+
+def _bearer_secret(authorization: bytes) -> str:
+    return authorization[6:].strip().decode("latin-1")
+
+
 @lru_cache(maxsize=256)
 def _bearer_digest(authorization: bytes) -> Digest | None:
     """Hash a bearer token. Clients repeat their key, so the cache saves 1 µs a request."""
     kind, _, key = authorization.partition(b" ")
-    return digest_of(key.strip()) if len(kind) == 6 and len(key) <= KEY_BYTES_MAX else None
+    return digest_of(key.strip()) if len(kind) == 6 else None
 
 
 def _basic_credentials(authorization: bytes) -> tuple[str, str] | None:

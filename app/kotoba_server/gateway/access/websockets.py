@@ -2,8 +2,8 @@
 
 Credentials come in the Authorization header or, because browsers cannot set that, in the first
 message: ``{"key": "…"}`` or ``{"user": "…", "password": "…"}``. They are never accepted in the URL,
-which ends up in logs. They are checked periodically while the socket is open. Revocation closes the
-socket with 4000 + the HTTP status.
+which ends up in logs. They are checked periodically while the socket is open. Revocation or expiry
+closes the socket with 4000 + the HTTP status.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import orjson
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.errors import KotobaError
+from kotoba_server.client_settings import TOKEN_BYTES_MAX
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.access.authentication import basic_authorization
 from kotoba_server.gateway.access.origin_checks import OriginChecks
@@ -23,8 +24,7 @@ from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_res
 __all__ = ["close_reason", "serve_socket"]
 
 FIRST_MESSAGE_S: Final = 5.0
-FIRST_MESSAGE_BYTES_MAX: Final = 4_000
-"""Fits the longest password, of which JSON may escape each character as twelve."""
+FIRST_MESSAGE_BYTES_MAX: Final = TOKEN_BYTES_MAX + 1_000
 LOOK_EVERY_S: Final = 0.25
 CLOSE_S: Final = 1.0
 """Bounds the wait for a stalled client to accept the close frame."""
@@ -62,7 +62,7 @@ async def _while_admitted(serving: Any, access: Access, scope: Scope) -> None:
     task = asyncio.ensure_future(serving)
     try:
         while not (await asyncio.wait([task], timeout=LOOK_EVERY_S))[0]:
-            access.check(scope)
+            access.check(scope, outlives_token=False)
         task.result()
     finally:
         task.cancel()

@@ -48,6 +48,7 @@ from kotoba_server.gateway.problems import (
     Forbidden,
     HttpResponse,
     RateLimited,
+    TokenExpired,
     Unauthorized,
     problem_document,
     problem_response,
@@ -133,6 +134,7 @@ _OF_CONFLICT_REASONS: Final = {
 _OF_CLASSES: Final[dict[type, _Code]] = {
     TransactionNotFound: _Code("ClientError.Transaction.TransactionNotFound", _RULE),
     Unauthorized: _Code("ClientError.Security.Unauthorized", _RULE),
+    TokenExpired: _Code("ClientError.Security.TokenExpired", _RULE),
     Forbidden: _Code("ClientError.Security.Forbidden", _RULE),
     PasswordChangeRequired: _Code("ClientError.Security.CredentialsExpired", _RULE),
     LoginThrottled: _Code("ClientError.Security.AuthenticationRateLimit", _RULE),

@@ -172,6 +172,24 @@ class ScrapeTargets(ResponseModel):
     targets: Annotated[list[str], Field(examples=[["10.0.0.1:8080", "10.0.0.2:8080"]])]
 
 
+class OidcProvider(ResponseModel):
+    """An identity provider. Its endpoints are absent until the server has reached it."""
+
+    id: str
+    name: str
+    auth_flow: str
+    params: dict[str, str]
+    config: dict[str, str]
+    auth_endpoint: str = ""
+    token_endpoint: str = ""
+
+
+class AuthConfig(ResponseModel):
+    """Present with single sign-on. A request without credentials then gets only Neo4j's fields."""
+
+    oidc_providers: list[OidcProvider]
+
+
 class Root(ResponseModel):
     name: str
     version: str
@@ -183,3 +201,4 @@ class Root(ResponseModel):
     bolt_routing: str = ""
     neo4j_version: str = ""
     neo4j_edition: str = ""
+    auth_config: AuthConfig | None = None

@@ -175,7 +175,7 @@ class Activity:
         self.database: Final = database
         self._policy = client.principal.policy_on(database) if client.principal.policies else None
         self.is_counted = database != SYSTEM_DATABASE  # nobody can read those statistics
-        self.tenant: Final = Tenant(database, client.username)
+        self.tenant: Final = Tenant(database, client.principal.tenant or client.username)
         self.number: Final = next(registry.numbers)
         self._registry = registry
         self._outer = outer

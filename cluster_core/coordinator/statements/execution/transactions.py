@@ -88,7 +88,7 @@ class OpenTransaction:
         It is serializable, whatever ``isolation`` says, if it is read-only or a server is too old.
         """
         self._slots = admission.transaction_slots(client, context.database)
-        self._slots.acquire(Tenant(context.database, client.username))
+        self._slots.acquire(Tenant(context.database, client.principal.tenant or client.username))
         self._context = context
         self._admission = admission
         self._notifier = notifier

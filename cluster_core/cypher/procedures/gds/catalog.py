@@ -201,7 +201,9 @@ async def create(call: Invocation, name: str, graph: Graph[Array]) -> dict[str, 
     graph.converted(arrays.append)
     columns, parts = await _published(call, arrays)
     unused = iter(columns)
-    blank = GraphEntry(parts[0].id, name, _owner(call), call.store.client().username, {}, b"")
+    client = call.store.client()
+    username = client.principal.tenant or client.username
+    blank = GraphEntry(parts[0].id, name, _owner(call), username, {}, b"")
     entry = _with_schema(blank, graph.converted(lambda _: next(unused)))
     await catalog.change(lambda entries: [*_others(call, entries, name), entry], parts)
     catalog.record(("create", name), entry.id)

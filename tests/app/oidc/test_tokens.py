@@ -1,0 +1,188 @@
+"""Tests token verification and the refresh of signing keys, in virtual time."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from functools import wraps
+
+import async_solipsism
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
+from jwt.algorithms import HMACAlgorithm
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.security.principals import Principal
+from cluster_core.errors import Overloaded, Unavailable
+from kotoba_server.gateway.access import digest_of, rate_limits, tokens
+from kotoba_server.gateway.access.identity_provider import WAITERS_MAX
+from kotoba_server.gateway.problems import TokenRefused
+from tests.app.oidc.mock_provider import MockProvider, signing_on
+
+
+def in_virtual_time(test):
+    @wraps(test)
+    def run(**arguments):
+        with asyncio.Runner(loop_factory=async_solipsism.EventLoop) as runner:
+            runner.run(test(**arguments))
+
+    return run
+
+
+@pytest.fixture
+def provider():
+    return MockProvider()
+
+
+def trusting(provider, *others, **settings):
+    now = asyncio.get_running_loop().time
+    return signing_on([*others, provider.settings(**settings)], provider.http_get, now)
+
+
+def verify(sign_on, token):
+    return sign_on.verify(token, digest_of(token))
+
+
+@pytest.mark.parametrize("algorithm", ["RS256", "PS384", "EdDSA"])
+@in_virtual_time
+async def test_a_valid_token_gives_its_identity_and_groups(provider, algorithm):
+    if algorithm == "EdDSA":
+        provider.rotate(ed25519.Ed25519PrivateKey.generate(), algorithm)
+    else:
+        provider.rotate(rsa.generate_private_key(65537, 2048), algorithm)
+    provider.documents["/keys"]["keys"] += [{}, {"kty": "new"}, {"kty": "RSA", "alg": "none"}]
+    others = provider.settings(id="a", issuer="other"), provider.settings(id="b", audience=("b",))
+    async with trusting(provider, *others, username_claim="email") as sign_on:
+        text = provider.token(email="a@b", groups="x y", aud=["mail", "graph"], exp=100, header={})
+        login, expires_at, *_ = await verify(sign_on, text)
+    assert (login.name, login.id, login.token.names) == ("a@b", "oidc:corp:ann", ("x y",))
+    assert expires_at == 130
+
+
+@pytest.mark.parametrize(
+    ("claim", "value"),
+    [
+        *((claim, None) for claim in ("iss", "aud", "exp", "sub", "name")),
+        *(("iss", value) for value in ("https://login.exampl", ["https://login.example"])),
+        *(("aud", value) for value in ("graphs", {"graph": 1})),
+        *(("exp", value) for value in ("soon", float("nan"), float("inf"))),
+        *(("name", value) for value in ("", 1, "a\nb", "\ud800")),
+        *(("groups", value) for value in (1, [["admin"]], {"admin": True})),
+        ("nbf", 1 << 40),
+    ],
+    ids=ascii,
+)
+@in_virtual_time
+async def test_a_refusal_names_the_faulty_claim(provider, claim, value):
+    async with trusting(provider, username_claim="name") as sign_on:
+        with pytest.raises(TokenRefused, match=claim):
+            await verify(sign_on, provider.token(**{"name": "Ann", claim: value}))
+
+
+@in_virtual_time
+async def test_only_a_private_key_of_the_provider_can_sign(provider):
+    provider.documents["/keys"]["keys"].append(HMACAlgorithm.to_jwk("s" * 32, as_dict=True))
+    async with trusting(provider) as sign_on:
+        with pytest.raises(TokenRefused, match="signature"):
+            await verify(sign_on, MockProvider().token())
+        with pytest.raises(TokenRefused, match="invalid"):
+            await verify(sign_on, provider.token()[1:])
+        for provider.key, provider.algorithm in ((None, "none"), ("s" * 32, "HS256")):
+            with pytest.raises(TokenRefused, match="algorithm"):
+                await verify(sign_on, provider.token(header={}))
+
+
+@in_virtual_time
+async def test_a_new_key_works_at_once_and_a_withdrawn_one_ends_within_ten_minutes(provider):
+    async with trusting(provider) as sign_on:
+        await verify(sign_on, provider.token())
+        provider.rotate()
+        token = await verify(sign_on, text := provider.token())
+        await asyncio.sleep(601)
+        assert (sign_on.cached(digest_of(text)), provider.fetches) == (token, 3)
+        provider.rotate()
+        await asyncio.sleep(601)
+        assert token.key.is_withdrawn
+        assert sign_on.cached(digest_of(text)) is None
+
+
+@in_virtual_time
+async def test_unknown_keys_cause_one_fetch_in_five_seconds(provider):
+    async with trusting(provider) as sign_on:
+        text = provider.token(header={"kid": "unknown"})
+        while sign_on.now() < 20:
+            attempts = (verify(sign_on, text) for _ in range(WAITERS_MAX + 1))
+            errors = await asyncio.gather(*attempts, return_exceptions=True)
+            assert list(map(type, errors)) == [TokenRefused] * WAITERS_MAX + [Overloaded]
+        assert provider.fetches == 5
+
+
+@in_virtual_time
+async def test_known_keys_outlast_an_outage_by_an_hour(provider):
+    async with trusting(provider) as sign_on:
+        await asyncio.sleep(590)
+        documents, provider.documents = provider.documents, {}
+        await asyncio.sleep(3_600)
+        await verify(sign_on, provider.token())
+        assert "status 503" in sign_on.problems()["corp"]
+        await asyncio.sleep(20)
+        with pytest.raises(Unavailable):
+            await verify(sign_on, provider.token())
+        provider.documents = documents
+        await asyncio.sleep(6)
+        await verify(sign_on, provider.token())
+        assert not sign_on.problems()
+
+
+@pytest.mark.parametrize(
+    ("path", "document", "problem"),
+    [
+        ("/metadata", "<html>", "Expected `object`"),
+        ("/metadata", {}, "names no issuer"),
+        ("/metadata", {"issuer": "a", "jwks_uri": "http://a.example/keys"}, "jwks_uri must be"),
+        ("/keys", {"keys": []}, "no public key"),
+        ("/keys", ["x" * (1 << 20)], "exceeds"),
+    ],
+)
+@in_virtual_time
+async def test_an_unusable_response_counts_as_an_outage(provider, path, document, problem):
+    provider.documents[path] = document
+    async with trusting(provider) as sign_on:
+        with pytest.raises(Unavailable):
+            await verify(sign_on, provider.token())
+        assert problem in sign_on.problems()["corp"]
+
+
+@in_virtual_time
+async def test_a_silent_provider_counts_as_an_outage(provider):
+    provider.http_get = asynccontextmanager(lambda _: (await asyncio.sleep(60) for _ in [0]))
+    async with trusting(provider) as sign_on:
+        with pytest.raises(Unavailable):
+            await verify(sign_on, provider.token())
+        assert "no response within 5 s" in sign_on.problems()["corp"]
+
+
+@in_virtual_time
+async def test_a_configured_issuer_and_key_set_need_no_metadata(provider):
+    del provider.documents["/metadata"]
+    async with trusting(provider, issuer="ours", jwks_uri=f"{provider.url}/keys") as sign_on:
+        assert (await verify(sign_on, provider.token(iss="ours"))).login.name == "ann"
+
+
+@in_virtual_time
+async def test_the_cache_drops_its_oldest_token(provider, monkeypatch):
+    monkeypatch.setattr(tokens, "TOKENS_MAX", 2)
+    texts = [provider.token(sub=name) for name in "abc"]
+    async with trusting(provider) as sign_on:
+        verified = [await verify(sign_on, text) for text in texts]
+    assert [sign_on.cached(digest_of(text)) for text in texts] == [None, *verified[1:]]
+
+
+def test_rate_limits_forget_only_idle_users(monkeypatch):
+    monkeypatch.setattr(rate_limits, "USAGES_MIN", 3)
+    limits = rate_limits.RateLimits(LimitConfig())
+    *users, newcomer = (Principal(name, name) for name in "abcd")
+    idle, reading, indebted = map(limits.usage_of, users)
+    reading.reads.enter()
+    indebted.bytes.spend(1 << 60)
+    limits.usage_of(newcomer)
+    assert limits.usage_of(users[0]) is not idle
+    assert list(map(limits.usage_of, users[1:])) == [reading, indebted]
