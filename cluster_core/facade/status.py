@@ -50,6 +50,8 @@ class StatusApi(FacadeBase):
         selected = self._selected
 
         def is_shown(name: str) -> bool:
+            if self._viewer.policy_on(name):  # a violated constraint tells of hidden values
+                return False
             return (selected is None or name == selected.name) and self._viewer.sees(name)
 
         facts = await self.lifecycle.examine(is_shown)

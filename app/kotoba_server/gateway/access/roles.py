@@ -1,6 +1,7 @@
 """Authorization: the table of routes and what each requires of a principal.
 
-A route that is missing from the table is refused, even for an admin.
+A route that is missing from the table is refused, even for an admin. A user with a read policy is
+refused unless the route opts in.
 """
 
 from __future__ import annotations
@@ -60,18 +61,22 @@ class Need(NamedTuple):
     """Serve the route even if this server's copy of the keys is too stale to rule out a revocation.
     An isolated server must still be able to report its state.
     """
+    admits_restricted: bool = False
+    """The route applies read policies, or shows nothing of a graph."""
 
 
-OPEN: Final = Need(None)
+OPEN: Final = Need(None, admits_restricted=True)
 WATCH: Final = Need("reader", may_be_old=True)
+DISCOVER: Final = WATCH._replace(admits_restricted=True)
 """Met by every user and key, because clients find the servers through the status."""
 WATCH_DATABASE: Final = Need("reader", ("access",), may_be_old=True)
+DISCOVER_DATABASE: Final = WATCH_DATABASE._replace(admits_restricted=True)
 WATCH_ALL: Final = Need("reader", may_be_old=True)
 """Met by those who may access every database, since the response adds them up."""
-WATCH_OWN: Final = Need("reader")
-SIGNED_IN: Final = Need("reader")
+WATCH_OWN: Final = Need("reader", admits_restricted=True)
+SIGNED_IN: Final = Need("reader", admits_restricted=True)
 """Met even by a user who must change the password. Each statement is authorized separately."""
-ACCESS: Final = Need("reader", ("access",))
+ACCESS: Final = Need("reader", ("access",), admits_restricted=True)
 READ: Final = Need("reader", ("read",))
 WRITE: Final = Need("writer", ("write",))
 SCHEMA: Final = Need("admin", ("index", "constraint"))
@@ -89,17 +94,17 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/asyncapi.json"): OPEN,
     ("GET", "/dashboard"): OPEN,
     ("GET", "/dashboard/{file:path}"): OPEN,
-    ("GET", "/"): WATCH,
+    ("GET", "/"): DISCOVER,
     ("GET", "/metrics"): WATCH_ALL,
     ("GET", "/metrics/targets"): WATCH,
-    ("GET", "/v1/status"): WATCH,
-    ("GET", "/v1/health"): WATCH,
-    ("GET", "/v1/issues"): WATCH,
-    ("GET", "/v1/members"): WATCH,
+    ("GET", "/v1/status"): DISCOVER,
+    ("GET", "/v1/health"): DISCOVER,
+    ("GET", "/v1/issues"): DISCOVER,
+    ("GET", "/v1/members"): DISCOVER,
     ("GET", "/v1/rebalance"): WATCH,
     ("GET", "/v1/distribution"): WATCH_DATABASE,
-    ("GET", "/v1/partitions"): WATCH_DATABASE,
-    ("GET", "/v1/partitions/of"): WATCH_DATABASE,
+    ("GET", "/v1/partitions"): DISCOVER_DATABASE,
+    ("GET", "/v1/partitions/of"): DISCOVER_DATABASE,
     ("GET", "/v1/partitions/{partition}"): WATCH_DATABASE,
     ("GET", "/v1/nodes/{cid}"): READ,
     ("GET", "/v1/nodes/{cid}/edges"): READ,
@@ -161,8 +166,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("PUT", "/v1/pins/{name}"): ADMIN,
     ("DELETE", "/v1/pins/{name}"): ADMIN,
     ("GET", "/v1/archive"): ADMIN,
-    ("GET", "/v1/databases"): WATCH,
-    ("GET", "/v1/databases/{database}"): WATCH,
+    ("GET", "/v1/databases"): DISCOVER,
+    ("GET", "/v1/databases/{database}"): DISCOVER,
     ("POST", "/v1/databases"): ADMIN,
     ("DELETE", "/v1/databases/{database}"): ADMIN,
     ("GET", "/v1/keys"): ADMIN,
@@ -210,7 +215,7 @@ class RouteTable:
             reading = self._search({**scope, "method": "GET"})
             if reading is OPEN:  # the methods of a public path are public too
                 return OPEN
-        return WATCH  # a 404 also requires a key
+        return DISCOVER  # a 404 also requires a key
 
 
 def authorize(identity: Principal, need: Need, database: str) -> None:
@@ -221,6 +226,13 @@ def authorize(identity: Principal, need: Need, database: str) -> None:
         raise _refusal(identity, "admin", "the role admin")
     if need is WATCH_ALL and not identity.sees_all:
         raise _refusal(identity, need.role, "the privilege access on all databases")
+    is_closed = identity.policies and not need.admits_restricted
+    if is_closed and (not need.privileges or identity.policy_on(database)):
+        scope = f"database {database[:63]}" if need.privileges else "a database"
+        raise Forbidden(
+            f"This request is closed to user '{identity.name}', who may read only a part of "
+            f"{scope}, and only with Cypher"
+        )
     for privilege in need.privileges:
         if not identity.may(privilege, database):
             raise _refusal(

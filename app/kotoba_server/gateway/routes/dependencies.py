@@ -48,7 +48,7 @@ async def _database(request: Request) -> Graph:
 
 def _as_seen(served: G, request: Request) -> G:
     identity = identity_of(request.scope)
-    return served if identity.sees_all else served.seen_by(identity)
+    return served if identity.sees_all and not identity.policies else served.seen_by(identity)
 
 
 async def _metrics(request: Request) -> Metrics:
