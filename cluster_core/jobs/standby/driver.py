@@ -140,7 +140,9 @@ class StandbyDriver:
     async def _work(self, state: FollowState) -> None:
         states = self._standby_states
         pulling = self._puller(self._default, states, self._link)
-        mirrors = Mirrors(states, self._others, self._link, self._clock, self._puller)
+        mirrors = Mirrors(
+            states, self._others, self._link, self._credentials, self._clock, self._puller
+        )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(mirrors.run())
             await repeat(

@@ -20,6 +20,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.denials import denials_in, missing_in
+from cluster_core.catalog.credentials import Accounts
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.hlc import HybridClock
@@ -121,12 +124,14 @@ class Mirrors:
         cluster: StandbyStateTable,
         others: OtherDatabases,
         link: PrimaryLink,
+        credentials: CredentialTable,
         clock: HybridClock,
         puller: Callable[[OpenDatabase, StandbyStateTable, PrimaryLink], WindowPuller],
     ) -> None:
         self._cluster = cluster
         self._others = others
         self._link = link
+        self._credentials = credentials
         self._clock = clock
         self._puller = puller
         self._mirrors: dict[DatabaseId, _Mirror] = {}
@@ -169,7 +174,7 @@ class Mirrors:
             self._start_tasks(tasks)
             await self._advance(listing, answer.now)
             await all_of(self._others.drop(info, cluster) for info in obsolete)
-            await self._create_missing(listing, cluster)
+            await self._create_missing(self._protected(listing, answer.accounts), cluster)
         pause_s = max(EVERY_S, LISTING_S_PER_DATABASE * len(self._mirrors))
         await asyncio.sleep(began + pause_s - now())
 
@@ -227,6 +232,17 @@ class Mirrors:
             return replace(cluster, awaits_databases=cluster.awaits_databases and lacks_any)
 
         await self._cluster.change(advanced)
+
+    def _protected(
+        self, listing: dict[DatabaseId, ListedDatabase], primary: Accounts
+    ) -> dict[DatabaseId, ListedDatabase]:
+        """Return the databases whose denials have arrived, such as those that a clone was given.
+
+        They come with the windows of ``neo4j``, which may be stalled.
+        """
+        own = self._credentials.principals(may_be_old=True).credentials.accounts
+        awaited = {denial.rule.database for denial in missing_in(own, denials_in(primary))}
+        return {key: listed for key, listed in listing.items() if listed.name not in awaited}
 
     async def _create_missing(
         self, listing: dict[DatabaseId, ListedDatabase], cluster: StandbyState

@@ -15,14 +15,14 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credentials import NO_ACCOUNTS
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import ACCOUNTS, REPARTITIONING
+from cluster_core.common.versioning.versions import ACCOUNTS, REPARTITIONING, ROLE_RULES
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
@@ -45,6 +45,11 @@ from cluster_core.replication.messaging.methods import RAW, Method
 
 __all__ = ["Primary", "pin_of"]
 
+
+_IGNORES_RULES: Final = (
+    "the standby would ignore the primary's denials, IMPERSONATE and privileges on parts of a "
+    f"graph: upgrade all its servers, so that it reaches cluster version {ROLE_RULES}"
+)
 
 _CHANGE: Final = Method("follow.asked", RAW, StandbyState)
 
@@ -118,13 +123,18 @@ class Primary:
                 listed = await self._listing.databases(deadline)
                 # The state is read after the listing has caught up, and in the same turn.
                 fence = StandbyState(fenced_at=self._standby_states.applied().fenced_at)
-                answer = replace(answer, databases=listed, standby_state=fence)
+                roles = (await self._credentials.read(deadline)).accounts.roles
+                with_rules = Accounts(roles=tuple(role for role in roles if role.rules))
+                answer = replace(answer, databases=listed, standby_state=fence, accounts=with_rules)
             case "end":
                 with suppress(NotFound):
                     await self._backups.pins.remove(pin_of(asked.follower), deadline)
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
+        if answer.pages and asked.cluster_version < ROLE_RULES:
+            # After the data was read, so that nothing written after a denial is sent.
+            _require_rules_known(asked, (await self._credentials.read(deadline)).accounts)
         return encode(replace(answer, now=self._clock.now(), level=self._compatibility.level()))
 
     def _require_meant(self, asked: StandbyRequest) -> None:
@@ -244,6 +254,7 @@ class Primary:
         would stay open, or keep revoked keys, so it is refused.
         """
         credentials = await self._credentials.read(deadline)
+        _require_rules_known(asked, credentials.accounts)
         has_key = any(key.is_permanent_admin for key in credentials.keys)
         if asked.cluster_version < ACCOUNTS and not (has_key or credentials.is_open):
             raise InvalidRequest(
@@ -256,11 +267,7 @@ class Primary:
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> StandbyState:
         asked = decode_asked(body)
-        loses_accounts = (
-            asked.what == "fence"
-            and asked.cluster_version < ACCOUNTS
-            and (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts != NO_ACCOUNTS
-        )
+        loss = await self._loss_in_switchover(asked) if asked.what == "fence" else ""
 
         def changed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
@@ -269,14 +276,24 @@ class Primary:
                 return self._handed_over(asked, standby_state, evaluation, draft)
             if asked.what == "fence":
                 self._old_standbys.require_fit(asked)
-                return _fenced(
-                    asked, standby_state, evaluation, draft, self._others.obstacle, loses_accounts
-                )
+                return _fenced(asked, standby_state, evaluation, draft, self._others.obstacle, loss)
             if evaluation.mode.name == "restoring" and self._others.list():
                 raise Unavailable("the old cluster is being restored, and cannot be fenced yet")
             return _given_way(asked, standby_state, evaluation, draft)
 
         return await self._standby_states.change(changed)
+
+    async def _loss_in_switchover(self, asked: StandbyRequest) -> str:
+        """As a standby, this cluster would drop what its new primary lacks. Empty if nothing."""
+        if asked.cluster_version >= ROLE_RULES:
+            return ""
+        accounts = (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts
+        if asked.cluster_version < ACCOUNTS and accounts != NO_ACCOUNTS:
+            return (
+                "the primary's users, roles and limited keys would be lost; "
+                "upgrade the standby first"
+            )
+        return _IGNORES_RULES if accounts.has_rules else ""
 
     def _handed_over(
         self,
@@ -303,13 +320,18 @@ class Primary:
         return standby_state
 
 
+def _require_rules_known(asked: StandbyRequest, accounts: Accounts) -> None:
+    if asked.cluster_version < ROLE_RULES and accounts.has_rules:
+        raise InvalidRequest(_IGNORES_RULES)
+
+
 def _fenced(
     asked: StandbyRequest,
     standby_state: StandbyState,
     evaluation: Evaluation,
     draft: Draft,
     obstacle: Callable[[Evaluation], str],
-    loses_accounts: bool,
+    loss: str,
 ) -> StandbyState:
     """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
@@ -319,10 +341,7 @@ def _fenced(
     if standby_state.state != "open":
         raise Unavailable(f"the source is still {standby_state.state}")
     new = StandbyState(other=asked.follower, switch=asked.switch)
-    if loses_accounts:  # as a standby, this cluster would drop what its new primary lacks
-        why = "the primary's users, roles and limited keys would be lost; upgrade the standby first"
-        return replace(new, refusal=why)
-    if refusal := obstacle(evaluation):
+    if refusal := loss or obstacle(evaluation):
         return replace(new, refusal=refusal)
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")

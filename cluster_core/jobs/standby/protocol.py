@@ -75,7 +75,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``begin``: pin history for the standby.
     - ``copy``: return a segment of the snapshot at ``upto``.
     - ``window``: return the changes from ``after`` to ``upto``, or for at most ``span``.
-    - ``databases``: list the databases other than ``neo4j``.
+    - ``databases``: list the databases other than ``neo4j``, and the roles with read rules.
     - ``fence``: refuse writes until the switchover ``switch`` ends.
     - ``hand_over``: become a standby of the sender.
     - ``give_way``: the sender was promoted without the primary.

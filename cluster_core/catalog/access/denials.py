@@ -1,0 +1,78 @@
+"""Denials that follow their data into a restored or cloned database.
+
+A grant on ``*`` covers every new database, so a denial that stayed behind would open the data. A
+denial is identified by the name of its role, and joins the namesake in the receiving cluster.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.catalog.credentials import ADMIN, HOME_DATABASE, PUBLIC, Accounts, Rule
+from cluster_core.common.security.principals import ALL_DATABASES, DEFAULT_HOME
+
+__all__ = ["Denial", "denials_for_copy", "denials_in", "lost_memberships", "missing_in", "united"]
+
+
+class Denial(msgspec.Struct, array_like=True, frozen=True, order=True):
+    role: str
+    rule: Rule
+
+    def on(self, database: str) -> Denial:
+        return Denial(self.role, replace(self.rule, database=database))
+
+
+def denials_in(accounts: Accounts) -> set[Denial]:
+    return {
+        Denial(role.name, rule) for role in accounts.roles for rule in role.rules if rule.is_denial
+    }
+
+
+def denials_for_copy(accounts: Accounts, source: str, copy: str) -> set[Denial]:
+    """Return the denials that hold in the database ``source``, as denials on ``copy``.
+
+    One on the home graph counts if that may be ``source`` for any member of its role.
+    """
+    residents = (user for user in accounts.users if user.home == source)
+    roles_at_home = {role for user in residents for role in (*user.roles, PUBLIC)}
+
+    def holds(denial: Denial) -> bool:
+        if denial.rule.database == HOME_DATABASE:
+            return source == DEFAULT_HOME or denial.role in roles_at_home
+        return denial.rule.database in (source, ALL_DATABASES)
+
+    return {denial.on(copy) for denial in denials_in(accounts) if holds(denial)}
+
+
+def missing_in(accounts: Accounts, denials: Iterable[Denial]) -> list[Denial]:
+    """Return, sorted, the denials that their roles have neither as such nor on all graphs."""
+    held = denials_in(accounts)
+    return sorted(
+        {denial for denial in denials if held.isdisjoint((denial, denial.on(ALL_DATABASES)))}
+    )
+
+
+def united(accounts: Accounts, denials: Iterable[Denial]) -> Accounts:
+    """Add ``denials`` to their roles. A role that does not exist has no member to restrict."""
+    added: defaultdict[str, list[Rule]] = defaultdict(list)
+    for denial in missing_in(accounts, denials):
+        added[denial.role].append(denial.rule)
+    known, roles = accounts.roles_by_name(), {role.name: role for role in accounts.roles}
+    roles |= {name: known[name].changed(rules) for name, rules in added.items() if name in known}
+    return replace(accounts, roles=tuple(roles.values()))
+
+
+def lost_memberships(
+    source: Accounts, target: Accounts, denials: Iterable[Denial]
+) -> Iterator[tuple[str, str]]:
+    """Yield each user and role with ``denials`` that the user's namesake in ``target`` lacks."""
+    denying = {denial.role for denial in denials}
+    held = {user.name: user.roles for user in target.users if ADMIN not in user.roles}
+    for user in source.users:
+        if user.name in held:
+            for role in sorted(denying.intersection(user.roles).difference(held[user.name])):
+                yield user.name, role
