@@ -18,12 +18,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 import msgspec
 
 from cluster_core.catalog import journal
+from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.meta_group import MetaGroup
@@ -37,7 +38,7 @@ from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
-__all__ = ["ACCOUNTS_BYTES_MAX", "CredentialTable", "Table", "size_of"]
+__all__ = ["ACCOUNTS_BYTES_MAX", "ASK_TIMEOUT_S", "CredentialTable", "Table", "size_of"]
 
 log = logging.getLogger("kotoba.keys")
 
@@ -282,6 +283,34 @@ class CredentialTable:
         is_larger = len(after.labels()) > len(before.credentials.labels())
         if is_larger and _keeps_invariants(before.credentials, after):
             _write(draft, evaluation, before, after)
+
+    def protect(
+        self,
+        draft: Draft,
+        evaluation: Evaluation,
+        restored: Accounts,
+        denials: Iterable[Denial],
+        *,
+        source: str,
+        name: str,
+    ) -> None:
+        """Add the denials on restored data, as part of ``draft``, which opens ``name``.
+
+        They are ``denials``, those in ``restored``, and for a copy those that ``source`` has now.
+        The restored roles come with them: a built-in role that has gained a denial would count as
+        changed here, and so displace the backup's in :meth:`adopt`.
+        """
+        before = self._newest(evaluation)
+        needed = denials_in(restored).union(denials)
+        if source != name:
+            needed |= denials_for_copy(before.accounts, source, name)
+        if needed:
+            merged = Credentials(accounts=Accounts(roles=restored.roles)).overlaid(
+                before.credentials
+            )
+            _write(
+                draft, evaluation, before, Credentials(before.keys, united(merged.accounts, needed))
+            )
 
     def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
         """Mirror the primary's credentials on a standby, dropping those that the primary has

@@ -104,6 +104,7 @@ class IngestDriver:
         pages: SegmentLoader,
         checking: IngestVerifier,
         *,
+        name: str,
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
@@ -116,6 +117,7 @@ class IngestDriver:
         self._groups = partitions.partitions.groups
         self._pages = pages
         self._checking = checking
+        self._name = name
         self._new = new_databases
         self._chains = ChainCache(targets)
         self._credentials = credentials
@@ -326,6 +328,10 @@ class IngestDriver:
             drop_in(draft, conflicted)
             declare_in(draft, evaluation, conflicted)
         self._compatibility.adopt(draft, evaluation, job.level)
+        source = job.archived or self._name
+        self._credentials.protect(
+            draft, evaluation, job.accounts, job.denials, source=source, name=self._name
+        )
         return replace(job, state="opening")
 
     def _finish(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:

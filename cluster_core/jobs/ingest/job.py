@@ -20,6 +20,7 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.access.denials import Denial
 from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common.hlc import format_timestamp, rfc3339
@@ -183,6 +184,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     is_unprotected: bool = False
     """True if the backup's cluster required credentials, and the job leaves this one without."""
     notes: tuple[RestoreNote, ...] = ()
+    denials: tuple[Denial, ...] = ()
+    """The denials to add when the database opens, besides those in ``accounts``."""
 
     @property
     def is_over(self) -> bool:

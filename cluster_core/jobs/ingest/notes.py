@@ -11,18 +11,18 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
+from cluster_core.catalog.access.denials import Denial
+from cluster_core.catalog.access.privilege_forms import Form, form_of_rule, forms_of
 from cluster_core.catalog.credentials import (
     BUILT_IN_ROLES,
-    HOME_DATABASE,
+    Accounts,
     ApiKey,
     Credentials,
-    Grant,
     User,
 )
 from cluster_core.common.cypher_names import backticked
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import RestoreNote
-from cluster_core.common.security.principals import ALL_DATABASES
 from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.manifests import Span
@@ -34,6 +34,7 @@ __all__ = [
     "of_building",
     "of_credentials",
     "of_damage",
+    "of_denials",
     "of_indexes",
     "of_level",
     "of_revocations",
@@ -43,13 +44,6 @@ NOTES_BYTES_MAX: Final = 256 << 10
 """The notes are part of the job, which is written to the meta log every second."""
 
 _SET_PASSWORD: Final = "SET PASSWORD $password CHANGE NOT REQUIRED"
-_PRIVILEGES: Final = {
-    "access": ("ACCESS", "DATABASE"),
-    "read": ("MATCH {*}", "GRAPH"),
-    "write": ("WRITE", "GRAPH"),
-    "index": ("INDEX MANAGEMENT", "DATABASE"),
-    "constraint": ("CONSTRAINT MANAGEMENT", "DATABASE"),
-}
 
 
 class _Fact(NamedTuple):
@@ -101,6 +95,24 @@ def of_revocations(revoked: Revoked, newest: Credentials) -> Iterator[RestoreNot
         what = "replaced or suspended" if user.name in names else "dropped"
         message = f"the user {user.name} was {what} later, and is suspended"
         yield RestoreNote(message, _cypher(f"ALTER USER {backticked(user.name)} SET STATUS ACTIVE"))
+
+
+def of_denials(
+    missing: Iterable[Denial], memberships: Iterable[tuple[str, str]], accounts: Accounts
+) -> Iterator[RestoreNote]:
+    """List the denials and the memberships in their roles that ``accounts`` lacks."""
+    roles = accounts.roles_by_name()
+    for denial in missing:
+        fact = _privilege(form_of_rule(denial.rule), denial.role)
+        if denial.role in roles:
+            yield RestoreNote(f"{fact.subject} is added, to protect the restored data", fact.remove)
+        else:
+            create = _cypher(f"CREATE ROLE {backticked(denial.role)} IF NOT EXISTS")
+            message = f"{fact.subject} is not restored, since the role does not exist"
+            yield RestoreNote(message, f"{create} && {fact.add}")
+    for user, role in memberships:
+        message = f"the user {user} lacks the role {role}, and is not restricted by its denials"
+        yield RestoreNote(message, _cypher(f"GRANT ROLE {backticked(role)} TO {backticked(user)}"))
 
 
 def of_damage(readable: Span) -> RestoreNote:
@@ -192,21 +204,21 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
 
 
 def _privileges(credentials: Credentials, users: Iterable[User]) -> Iterator[_Fact]:
+    user_names = credentials.accounts.user_names()
     for role in credentials.accounts.roles_by_name().values():
-        for what in map(_privilege, role.grants):
-            yield _granted(f"{what} of the role {role.name}", what, role.name)
+        for form in forms_of(role, user_names):
+            yield _privilege(form, role.name)
     for user in users:
         for name in user.roles:
             subject = f"the role {name} of the user {user.name}"
             yield _granted(subject, f"ROLE {backticked(name)}", user.name)
 
 
-def _privilege(grant: Grant) -> str:
-    action, scope = _PRIVILEGES[grant.privilege]
-    if grant.database == HOME_DATABASE:
-        return f"{action} ON HOME {scope}"
-    is_all = grant.database == ALL_DATABASES
-    return f"{action} ON {scope} {grant.database if is_all else backticked(grant.database)}"
+def _privilege(form: Form, role: str) -> _Fact:
+    """A plain ``REVOKE`` of a grant to read would also remove its denial."""
+    subject = f"{'DENY ' * form.is_denial}{form.text} of the role {role}"
+    privilege, name = f"{form.verb} {form.text}", backticked(role)
+    return _fact(subject, f"{privilege} TO {name}", f"REVOKE {privilege} FROM {name}")
 
 
 def _granted(subject: str, what: str, holder: str) -> _Fact:

@@ -8,9 +8,22 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.credential_table import (
+    ACCOUNTS_BYTES_MAX,
+    ASK_TIMEOUT_S,
+    CredentialTable,
+    size_of,
+)
+from cluster_core.catalog.access.denials import (
+    Denial,
+    denials_for_copy,
+    denials_in,
+    lost_memberships,
+    missing_in,
+    united,
+)
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Credentials
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for
 from cluster_core.common.config import ClusterConfig
@@ -19,8 +32,8 @@ from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
-from cluster_core.common.versioning.versions import DATABASES, require_version
-from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, Unavailable
+from cluster_core.common.versioning.versions import DATABASES, ROLE_RULES, require_version
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, TooLarge, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -100,8 +113,13 @@ class RestorePlanner:
         parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
         own = parts.pop(DEFAULT_NAME, None)
         credentials, remarks = Credentials(), list[RestoreNote]()
+        sources = _accounts_around(chain)
         if with_keys:
-            credentials, remarks = await self._credentials_of(request, chain)
+            credentials, newest, remarks = await self._credentials_of(request, chain)
+            await self._require_no_escape(credentials.accounts)
+            sources.append(newest)
+        denials, of_denials = self._denials_to_add(sources, denials_in, credentials)
+        remarks += of_denials
         if credentials.accounts != NO_ACCOUNTS:
             self._credentials.require_accounts()
         for name in chain.databases():
@@ -112,6 +130,7 @@ class RestorePlanner:
             job,
             api_keys=credentials.keys,
             accounts=credentials.accounts,
+            denials=denials,
             level=self._level_of(request, chain),
             is_unprotected=not with_keys and self._exposes(last),
         )
@@ -125,8 +144,11 @@ class RestorePlanner:
 
     async def _credentials_of(
         self, request: RestoreRequest, chain: Chain
-    ) -> tuple[Credentials, list[RestoreNote]]:
-        """An open cluster also gets the later administrators, if they have replaced all others."""
+    ) -> tuple[Credentials, Accounts, list[RestoreNote]]:
+        """Return the credentials to restore, the accounts of the newest backup, and notes.
+
+        An open cluster also gets the later administrators, if they have replaced all others.
+        """
         last = chain.backups[-1]
         latest, is_damaged = await BackupRepository(self._targets.open(request.target)).newest(last)
         newest = credentials_at(latest, TIMESTAMP_MAX)
@@ -142,7 +164,43 @@ class RestorePlanner:
         if self._is_open() and not remaining:
             credentials = credentials.overlaid(administrators)
             remarks[:0] = notes.of_administrators(administrators)
-        return credentials, remarks
+        return credentials, newest.accounts, remarks
+
+    async def _require_no_escape(self, restored: Accounts) -> None:
+        """An existing user displaces its namesake in the backup, and must not shed its denials."""
+        if denials := denials_in(restored):
+            own = await self._credentials.read(within(ASK_TIMEOUT_S))
+            for user, role in lost_memberships(restored, own.accounts, denials):
+                raise InvalidRequest(
+                    f"the user {user} of this cluster lacks the role {role}, whose denials "
+                    "restrict it in the backup: drop the user, or grant it a role of that name"
+                )
+
+    def _denials_to_add(
+        self,
+        sources: list[Accounts],
+        select: Callable[[Accounts], set[Denial]],
+        restored: Credentials,
+    ) -> tuple[tuple[Denial, ...], list[RestoreNote]]:
+        """Return the denials of ``sources`` that neither this cluster nor ``restored`` supplies."""
+        needed = {denial for source in sources for denial in select(source)}
+        if not needed:
+            return (), []
+        self._require_rules()
+        accounts = restored.overlaid(self._own_credentials()).accounts
+        missing = missing_in(accounts, needed)
+        if missing and size_of(united(accounts, missing)) > ACCOUNTS_BYTES_MAX:
+            raise TooLarge(
+                "with the denials on the restored data, users and roles would exceed "
+                f"{ACCOUNTS_BYTES_MAX} bytes: revoke some, such as those on dropped databases",
+                limit=ACCOUNTS_BYTES_MAX,
+            )
+        lost = {pair for source in sources for pair in lost_memberships(source, accounts, needed)}
+        return tuple(missing), list(notes.of_denials(missing, sorted(lost), accounts))
+
+    def _require_rules(self) -> None:
+        feature = "a backup with denials, IMPERSONATE or privileges on parts of a graph"
+        require_version(self._cluster_version(), ROLE_RULES, feature)
 
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
@@ -177,18 +235,27 @@ class RestorePlanner:
         )
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
         job = replace(job, archived=archived, is_unprotected=self._exposes(last))
+        sources = _accounts_around(chain)
         if name == DEFAULT_NAME:
             job = replace(job, level=self._level_of(request, chain))
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
+            sources.append(self._own_credentials().accounts)
+        denials, remarks = self._denials_to_add(
+            sources, lambda accounts: denials_for_copy(accounts, archived, name), Credentials()
+        )
+        job = replace(job, denials=denials)
+        remarks += _schema_notes(chain, name)
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
-        return self._with_notes(self._bounded(job), request, _schema_notes(chain, name)), count
+        return self._with_notes(self._bounded(job), request, remarks), count
 
     async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
         repository = BackupRepository(self._targets.open(request.target))
         chain = await repository.chain(request.cluster, request.as_of, database=database)
         if any(backup.parts or backup.stored_in for backup in chain.backups):
             require_version(self._cluster_version(), DATABASES, "a backup of several databases")
+        if any(backup.has_rules for backup in chain.backups):
+            self._require_rules()
         await self._until_time_is_known()
         if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
             raise InvalidRequest(
@@ -246,6 +313,9 @@ class RestorePlanner:
 
     def _exposes(self, backup: Manifest) -> bool:
         return _has_credentials(backup) and self._is_open()
+
+    def _own_credentials(self) -> Credentials:
+        return self._credentials.principals(may_be_old=True).credentials
 
     def _is_open(self) -> bool:
         return self._credentials.principals(may_be_old=True).is_open
@@ -305,6 +375,12 @@ def _require_compatible(
 
 def _has_credentials(backup: Manifest) -> bool:
     return bool(backup.api_keys or backup.accounts.users)
+
+
+def _accounts_around(chain: Chain) -> list[Accounts]:
+    """Return the accounts of the restored moment or, if they are unknown, those on both sides."""
+    backups = _enclosing(chain) or chain.backups[-1:]
+    return [credentials_at(backup, chain.as_of).accounts for backup in backups]
 
 
 def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:

@@ -101,6 +101,7 @@ class Restores:
             self.partitions,
             self.pages,
             IngestVerifier(self.partitions, engine),
+            name=name,
             new_databases=new_databases,
             targets=targets,
             credentials=credentials,

@@ -1,0 +1,163 @@
+"""Mutants that lose a denial, and so open data."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.catalog.access import credential_table
+from cluster_core.catalog.credentials import Accounts
+from cluster_core.common.versioning import versions
+from cluster_core.jobs.archive import manifests
+from cluster_core.jobs.ingest import planning
+from cluster_core.jobs.standby import mirrors, primary
+from tests.simulation.harness.pair import in_pair
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
+from tests.simulation.schedules import denials
+
+__all__ = ["MUTANTS"]
+
+
+def drops_denials_with_their_database(patch: pytest.MonkeyPatch) -> None:
+    """``DROP DATABASE`` revokes all rules."""
+
+    def without_rules(self: Accounts, name: str) -> Accounts:
+        return replace(self, roles=tuple(replace(role, rules=()) for role in self.roles))
+
+    patch.setattr(Accounts, "without_database", without_rules)
+
+
+def clones_without_current_denials(patch: pytest.MonkeyPatch) -> None:
+    """A clone gets only the denials that were known when it was requested."""
+    patch.setattr(credential_table, "denials_for_copy", lambda accounts, source, copy: set())
+
+
+def restores_denials_under_the_old_name(patch: pytest.MonkeyPatch) -> None:
+    """A backup's denials keep naming the original of a copy."""
+    for_copy = planning.denials_for_copy
+    patch.setattr(
+        planning,
+        "denials_for_copy",
+        lambda accounts, source, copy: for_copy(accounts, source, source),
+    )
+
+
+def prefers_a_role_without_its_denials(patch: pytest.MonkeyPatch) -> None:
+    """An existing role stays as it is, although its namesake in the backup has denials."""
+    patch.setattr(credential_table, "united", lambda accounts, denials: accounts)
+
+
+def prefers_a_user_without_its_denials(patch: pytest.MonkeyPatch) -> None:
+    """An existing user displaces a restricted one."""
+    patch.setattr(planning, "lost_memberships", lambda source, target, denials: iter(()))
+
+
+def stores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
+    """``DENY`` works at any cluster version."""
+    patch.setattr(versions, "ROLE_RULES", 0)
+
+
+def restores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
+    """A backup with rules is restored at any cluster version."""
+    patch.setattr(planning, "ROLE_RULES", 0)
+
+
+def backs_up_rules_in_an_old_format(patch: pytest.MonkeyPatch) -> None:
+    """Rules in a manifest's history do not raise its format."""
+    patch.setattr(manifests.Manifest, "has_rules", property(lambda self: self.accounts.has_rules))
+
+
+def seals_the_new_fields_of_roles(patch: pytest.MonkeyPatch) -> None:
+    """The hash of every manifest covers the rules, even if there are none."""
+    as_sealed = manifests._as_sealed
+    patch.setattr(
+        manifests, "_as_sealed", lambda accounts: replace(as_sealed(accounts), roles=accounts.roles)
+    )
+
+
+def sends_rules_to_an_older_standby(patch: pytest.MonkeyPatch) -> None:
+    """A primary with rules serves a standby of any cluster version."""
+    patch.setattr(primary, "ROLE_RULES", 0)
+
+
+def mirrors_a_clone_before_its_denials(patch: pytest.MonkeyPatch) -> None:
+    """A standby copies every listed database at once."""
+    patch.setattr(mirrors.Mirrors, "_protected", lambda self, listing, primary: listing)
+
+
+def _mutant(broken: Break, rule: str, schedule: Any, message: str = "a denial is lost") -> Mutant:
+    scenario = Everywhere(schedule, config=denials.CONFIG)
+    return Mutant(
+        broken=broken,
+        area="Denials",
+        rule=rule,
+        scenario=scenario,
+        checker="schedule",
+        message=message,
+        within=2,
+        quick=False,
+    )
+
+
+MUTANTS = [
+    _mutant(
+        drops_denials_with_their_database, "a denial outlasts its database", denials.drop_and_create
+    ),
+    _mutant(
+        clones_without_current_denials,
+        "a clone opens with the denials of its source",
+        denials.clone_an_earlier_backup,
+    ),
+    _mutant(
+        restores_denials_under_the_old_name,
+        "a database has the denials of its backup under any name",
+        denials.restore_elsewhere_under_another_name,
+    ),
+    _mutant(
+        prefers_a_role_without_its_denials,
+        "a restore unites the denials of namesake roles",
+        denials.restore_over_namesakes,
+    ),
+    _mutant(
+        prefers_a_user_without_its_denials,
+        "a restore is refused if a namesake user would escape a denial",
+        denials.restore_over_namesakes,
+        "not refused",
+    ),
+    _mutant(
+        stores_rules_beside_an_older_server,
+        "a rule is stored only once every server knows rules",
+        denials.restore_into_an_older_cluster,
+        "not refused",
+    ),
+    _mutant(
+        restores_rules_beside_an_older_server,
+        "a backup with rules is restored only once every server knows rules",
+        denials.restore_into_an_older_cluster,
+        "not refused",
+    ),
+    _mutant(
+        backs_up_rules_in_an_old_format,
+        "a release that would ignore a backup's rules cannot read it",
+        denials.back_up_for_an_older_release,
+    ),
+    _mutant(
+        seals_the_new_fields_of_roles,
+        "a backup without rules has the hashes of earlier releases",
+        denials.back_up_for_an_older_release,
+        "an old seal has changed",
+    ),
+    _mutant(
+        sends_rules_to_an_older_standby,
+        "a standby that would ignore rules is refused",
+        in_pair(denials.follow_upgrade_and_switch),
+        "not refused",
+    ),
+    _mutant(
+        mirrors_a_clone_before_its_denials,
+        "a standby copies a database only once it has the denials on it",
+        in_pair(denials.clone_while_the_standby_is_stalled),
+    ),
+]

@@ -1,0 +1,36 @@
+"""Tests on three servers that denials survive drops, backups, restores and switchovers."""
+
+import pytest
+
+from tests.simulation.harness.pair import in_pair
+from tests.simulation.harness.world import play
+from tests.simulation.schedules import denials
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        denials.drop_and_create,
+        denials.clone_an_earlier_backup,
+        denials.restore_elsewhere_under_another_name,
+        denials.restore_over_namesakes,
+        denials.restore_all_rules,
+        denials.restore_a_moment_before_the_denial,
+        denials.restore_into_an_older_cluster,
+        denials.back_up_for_an_older_release,
+    ],
+)
+def test_no_denial_is_lost(schedule):
+    play(0, schedule, config=denials.CONFIG)
+
+
+@pytest.mark.full
+def test_a_standby_opens_a_clone_only_with_its_denials():
+    play(0, in_pair(denials.clone_while_the_standby_is_stalled), config=denials.CONFIG)
+
+
+@pytest.mark.full
+def test_only_a_standby_that_knows_denials_follows_and_takes_over():
+    play(0, in_pair(denials.follow_upgrade_and_switch), config=denials.CONFIG)
