@@ -68,6 +68,15 @@ TIMES: Final = {
     "datetime": "1984-10-11T12:31+01:00[Europe/London]",
     "duration": "P36Y11M17DT-0.5S",
 }
+ACCOUNTS: Final = (
+    "CREATE USER ada SET PASSWORD 'correct horse'",
+    "CREATE ROLE analyst AS COPY OF reader",
+    "GRANT ROLE analyst TO ada",
+    "GRANT TRAVERSE ON HOME GRAPH RELATIONSHIPS knows TO analyst",
+    "DENY READ {born} ON GRAPH neo4j NODES Person TO analyst",
+    "DENY MATCH {*} ON GRAPH * NODES Guest TO analyst",
+    "GRANT IMPERSONATE (ada) ON DBMS TO analyst",
+)
 NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE", "columns")
 """Prefixes of files that are not archived, because they are recreated on opening."""
 
@@ -104,6 +113,8 @@ async def opened(folder: Path, later_ms: int = 60_000) -> AsyncIterator[KotobaCl
 async def write_all(node: KotobaCluster) -> None:
     """Write an example of everything that a store can hold."""
     await node.create_key("ops", "admin", ADMIN_KEY)
+    for statement in ACCOUNTS:
+        await node.execute_cypher(statement)
     await node.declare_index("Person", "name")
     await node.declare_index("Person", "name", unique=True)
     await node.declare_index("Seat", "row", "number", unique=True)
@@ -203,6 +214,7 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
         "changes": changes,
         "indexes": await _indexes(node),
         "keys": await node.keys(),
+        "privileges": (await node.execute_cypher("SHOW USER ada PRIVILEGES AS COMMANDS")).rows,
         "asked again": await ask_again(node),
         "by key": await _by_key(node),
     }
