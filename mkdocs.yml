@@ -59,6 +59,7 @@ nav:
       - operate/standby.md
       - operate/security.md
       - operate/users.md
+      - operate/read-privileges.md
       - operate/single-sign-on.md
       - operate/tls.md
       - operate/monitoring.md
