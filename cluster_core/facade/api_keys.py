@@ -51,6 +51,10 @@ class ApiKeyApi(FacadeBase):
         logins = self.lifecycle.authentication.logins(may_be_old=may_be_old)
         return logins.renew(principal, may_be_old=may_be_old)
 
+    def impersonated(self, caller: Principal, name: str) -> Principal | None:
+        """Return the present privileges of the user ``name``, if ``caller`` may impersonate it."""
+        return self.lifecycle.authentication.logins(may_be_old=False).impersonated(caller, name)
+
     async def create_key(
         self,
         name: str,

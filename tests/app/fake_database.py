@@ -405,6 +405,9 @@ class FakeDatabase:
     def renew_login(self, principal: Any, **how: Any) -> None:
         """It has no users."""
 
+    def impersonated(self, caller: Any, name: str) -> None:
+        """It has no users."""
+
     async def key_databases(self) -> dict[str, tuple[str, ...]]:
         return {}
 

@@ -17,7 +17,7 @@ SUBJECTS = (
 FURTHER_COLUMNS = {
     "SHOW FUNCTIONS": ["aggregating"],
     "SHOW PROCEDURES": ["signature"],
-    "SHOW TRANSACTIONS YIELD *": ["server", "progress", "isolation"],
+    "SHOW TRANSACTIONS YIELD *": ["server", "progress", "isolation", "authenticatedUser"],
 }
 """Kotoba's own, which follow those of Neo4j."""
 ONLY_IN_NEO4J = {"graph.byelementid", "graph.byname"}

@@ -48,7 +48,7 @@ from kotoba_server.bolt.values import (
     revive,
     structure_of,
 )
-from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, identity_of
+from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, executor_of, identity_of
 from kotoba_server.gateway.access.authentication import PasswordUnchecked, basic_authorization
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
@@ -56,7 +56,7 @@ from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.ports import CypherDatabase
-from kotoba_server.gateway.problems import Draining, Forbidden, Unauthorized, presentable
+from kotoba_server.gateway.problems import Draining, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
@@ -295,7 +295,7 @@ class BoltHandler:
             if self._is_admitted:
                 self._access.admit_more(self._scope)
                 if (client := self._client) is not None:
-                    client.principal = identity_of(self._scope)
+                    client.principal = executor_of(self._scope)
                     client.is_admin = client.principal.is_admin
             else:
                 self._access.admit(self._scope, SIGNED_IN)
@@ -330,7 +330,7 @@ class BoltHandler:
         await self._apply_options(options)
         self._begun, self._has_used_graph = options, False
         # A home database need not exist, and its user must still be able to send commands.
-        exists = await has_graph(self._database, identity_of(self._scope), self._session_database)
+        exists = await has_graph(self._database, executor_of(self._scope), self._session_database)
         self._begin_on(self._session_database if exists else SYSTEM_DATABASE)
 
     def _begin_on(self, database: str) -> None:
@@ -527,19 +527,25 @@ class BoltHandler:
     async def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
         options = route.options if isinstance(route.options, Options) else Options(db=route.options)
-        _refuse_impersonation(options)
-        principal = identity_of(self._scope)
+        if options.imp_user:
+            self._impersonate(options.imp_user)
+        principal = executor_of(self._scope)
         table = await routing_table(self._database, principal, route.context, options.db)
         return route_response(table, principal, options.db, self._driver)
 
+    def _impersonate(self, name: str) -> None:
+        with self._access.audit.noting_refusals(self._scope):
+            self._access.impersonate(self._scope, name)
+
     async def _apply_options(self, options: Options) -> None:
-        principal = identity_of(self._scope)
+        if options.imp_user:
+            self._impersonate(options.imp_user)
+        principal = executor_of(self._scope)
         name = self._session_database = database_name(options.db, principal)
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
         self._allocation.owner = Owner(Tenant(name, principal.tenant))
         OWNER.set(self._allocation.owner)
-        _refuse_impersonation(options)
         self._mode = mode_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
 
@@ -565,8 +571,3 @@ class BoltHandler:
         else:
             self.out += failure(failure_of(error, self.session.version, commits=self._commits))
         self.session.fail(fatal=is_final)
-
-
-def _refuse_impersonation(options: Options) -> None:
-    if options.imp_user:
-        raise Forbidden("Impersonation is not supported. Log on as that user")

@@ -24,7 +24,7 @@ from cluster_core.graph.evaluation.keyed_operations import FindingOperation, Mer
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, client_of, database_of, identity_of, used_by
+from kotoba_server.gateway.access import Access, client_of, database_of, identity_of
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -118,7 +118,7 @@ class DataHandlers:
         self._bodies = bodies
         self.memory: Final = database.memory
         self._limits = database.config.limits
-        self.transactions: Final = OpenTransactions(database)
+        self.transactions: Final = OpenTransactions(database, access)
         self.is_draining = False
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
@@ -332,8 +332,7 @@ class DataHandlers:
         self, scope: Scope, receive: Receive, request: CypherRequest, parameters: dict[str, Datum]
     ) -> CypherResult:
         assert request.transaction is not None
-        client = client_of(scope)
-        with self.transactions.using(request.transaction, client, used_by(scope)) as transaction:
+        with self.transactions.using(request.transaction, scope) as transaction:
             for name in ("as_of", "session", "max_staleness_ms", "timeout_ms"):
                 if getattr(request, name) is not None:
                     raise invalid(name, "does not apply inside a transaction")

@@ -1,20 +1,24 @@
 """Explicit Cypher transactions of HTTP clients, kept between their requests.
 
 A transaction belongs to the server and the API key or user that began it. No connection holds it,
-so one that its client abandons ends at its timeout.
+so one that its client abandons ends at its timeout. An impersonation lasts for the whole
+transaction, on whichever route it continues.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from starlette.types import Scope
+
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Permission
 from cluster_core.errors import InvalidRequest, NotFound
+from kotoba_server.gateway.access import Access, client_of, used_by
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import RateLimited
@@ -42,7 +46,8 @@ class OpenTransactions:
     the next request learns why.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, access: Access) -> None:
+        self._access = access
         self._limits = database.config.limits
         self._entries: dict[str, _Entry] = {}
 
@@ -54,8 +59,9 @@ class OpenTransactions:
         live = {key: entry for key, entry in self._entries.items() if entry.transaction.is_open}
         if len(self._entries) - len(live) > limits.open_transactions_max:
             self._entries = live
-        own = sum(entry.client.owner == client.owner for entry in live.values())
-        if client.owner and own >= limits.key_reads_max:
+        owner = _owner(client)[0]
+        own = sum(_owner(entry.client)[0] == owner for entry in live.values())
+        if owner and own >= limits.key_reads_max:
             detail = f"This API key or user already has {own} open transactions (key_reads_max)"
             raise RateLimited(detail)
         client.wants_notifications = True
@@ -75,15 +81,13 @@ class OpenTransactions:
         return any(entry.transaction.is_open for entry in self._entries.values())
 
     @contextmanager
-    def using(
-        self, id: str, client: ClientInfo, used: Iterable[tuple[Permission, str]] = ()
-    ) -> Iterator[CypherTransaction]:
+    def using(self, id: str, scope: Scope) -> Iterator[CypherTransaction]:
         """Lend a transaction to one request, and roll it back if that fails.
 
-        ``used`` collects the privileges that the request needs. Raises NotFound, Forbidden if an
-        earlier request's were revoked, or InvalidRequest if another request uses the transaction.
+        Raises NotFound, Forbidden if the privileges of an earlier request were revoked, or
+        InvalidRequest if another request uses the transaction.
         """
-        entry = self._entries.get(id)
+        entry, client = self._entries.get(id), client_of(scope)
         if entry is None or _owner(entry.client) != _owner(client):
             raise NotFound(
                 "This server has no such transaction. All requests of a transaction must reach "
@@ -93,10 +97,15 @@ class OpenTransactions:
             raise InvalidRequest("This transaction is still running another request")
         entry.is_busy = True
         try:
+            if entry.client.impersonator is not None:
+                target = entry.client.principal
+                with self._access.audit.noting_refusals(scope):
+                    self._access.impersonate(scope, target.name, target.uid)
+                client = client_of(scope)
             require_still(client.principal, entry.used)
             entry.client.principal, entry.client.is_admin = client.principal, client.is_admin
             yield entry.transaction
-            entry.used.update(used)
+            entry.used.update(used_by(scope))
         except BaseException:
             entry.transaction.rollback()
             raise
@@ -106,4 +115,6 @@ class OpenTransactions:
 
 def _owner(client: ClientInfo) -> tuple[str, bytes]:
     """A user loses its transactions with its password, also to a successor of the same name."""
+    if (caller := client.impersonator) is not None:
+        return caller.uid, caller.password_id
     return client.owner, client.principal.password_id

@@ -314,6 +314,7 @@ class Database(Graph, Protocol):
     def renew_login(
         self, principal: Principal, *, may_be_old: bool = False
     ) -> Principal | None: ...
+    def impersonated(self, caller: Principal, name: str) -> Principal | None: ...
 
     async def create_key(
         self,

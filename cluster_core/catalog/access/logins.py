@@ -131,6 +131,10 @@ class Logins:
         """
         return self._table.principals(may_be_old=may_be_old).current(principal)
 
+    def impersonated(self, caller: Principal, name: str) -> Principal | None:
+        """Return the user ``name`` if ``caller`` may impersonate it."""
+        return self._table.principals(may_be_old=False).impersonated(caller, name)
+
     def _fingerprint(self, name: str, password: str, stored: PasswordHash) -> bytes:
         text = f"{len(name)}:{name}{password}".encode(errors="surrogatepass")
         return blake2b(text, key=self._secret, salt=stored.salt, digest_size=32).digest()

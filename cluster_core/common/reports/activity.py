@@ -46,6 +46,7 @@ class ClientInfo:
     wants_notifications: bool = False
     """Fill ``CypherResult.notifications``, which may take reads beyond the statement's own."""
     principal: Principal = UNRESTRICTED
+    """The executing principal, whose privileges apply."""
     on_login: Callable[[Principal], object] | None = None
     """Called when a command, such as a password change, has given the client a new login."""
     routing_table: Callable[[Mapping[str, Any], str | None], Awaitable[dict[str, Any]]] | None = (
@@ -54,6 +55,8 @@ class ClientInfo:
     """Set for a Bolt client. It takes the driver's routing context and the name of a database."""
     on_lock_wait: Callable[[bool], object] | None = None
     """Called with True before its statement may wait for locks, and with False afterwards."""
+    impersonator: Principal | None = None
+    """The authenticated user, if it impersonates :attr:`principal`."""
 
     @property
     def owner(self) -> str:
@@ -109,6 +112,8 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
     """The part of `waited_ms` that the current statement has added."""
     isolation: IsolationLevel = "serializable"
     """The level in force. Only an explicit write transaction can be `read-committed`."""
+    impersonator: str | None = None
+    """The authenticated user, if it impersonates `username`."""
 
     @property
     def database(self) -> str:

@@ -21,6 +21,7 @@ from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
+from cluster_core.errors import Forbidden
 
 __all__ = ["AdministrationProgram"]
 
@@ -69,6 +70,8 @@ class AdministrationProgram:
         if self._mode == "explain":
             return Table(columns=[], rows=[], plan=plan, explained_access="schema")
         client = store.client()
+        if client.impersonator is not None:
+            raise Forbidden(f"Permission denied: {self._name} is not allowed while impersonating")
         principal = client.principal
         if principal is UNRESTRICTED and not client.is_admin:  # as an embedding program may say
             principal = Principal(client.username, client.key_id)

@@ -91,6 +91,7 @@ _COLUMNS: Final[_Columns] = {
         "committedBatches": it.committed_batches,
     },
     "isolation": attrgetter("isolation"),
+    "authenticatedUser": lambda transaction: transaction.impersonator or transaction.username,
 }
 DEFAULT_COLUMNS: Final = (
     *("database", "transactionId", "currentQueryId", "connectionId", "clientAddress"),

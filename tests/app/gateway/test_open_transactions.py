@@ -8,10 +8,10 @@ import httpx
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.security.principals import Principal
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.audit import AUDIT_LOG
-from kotoba_server.gateway.access import digest_of
+from kotoba_server.gateway.access import client_of, digest_of
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.problems import RateLimited
 from tests.app.fake_database import FakeDatabase
@@ -98,11 +98,12 @@ async def test_a_transaction_beyond_the_limit_of_a_key_is_audited(admin, caplog,
 
 def test_requests_do_not_overlap_and_a_key_has_a_limit():
     database = FakeDatabase(LimitConfig(key_reads_max=1))
-    transactions, client = OpenTransactions(database), ClientInfo("shop", "1")
+    scope = {"type": "http", "state": {"identity": Principal("shop", "1")}}
+    transactions, client = OpenTransactions(database, Mock()), client_of(scope)
     tx = transactions.begin(database, client, None)
     with pytest.raises(RateLimited):
         transactions.begin(database, client, None)
-    with transactions.using(tx, client), pytest.raises(InvalidRequest):
-        transactions.using(tx, client).__enter__()
+    with transactions.using(tx, scope), pytest.raises(InvalidRequest):
+        transactions.using(tx, scope).__enter__()
     with pytest.raises(NotFound):
-        transactions.using("another", client).__enter__()
+        transactions.using("another", scope).__enter__()

@@ -2,6 +2,9 @@
 
 The result is kept in ``scope["state"]``: the ``identity``, the ``need``, the slot that a read holds
 (``reads``), the privileges that its statements have ``used``, and whether it ``writes``.
+
+With impersonation, the ``impersonated`` user supplies the privileges. The ``identity`` remains the
+caller, to whom rate limits and the audit log refer.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
     Authenticator,
     PasswordUnchecked,
+    executor_of,
     identity_of,
 )
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
@@ -78,6 +82,7 @@ class Access:
     ) -> None:
         self.audit: Final = Auditor(audit)
         self._authenticator = Authenticator(database, wants_keys=wants_keys, sign_on=sign_on)
+        self._database = database
         self._routes = RouteTable(routes)
         self._limits = RateLimits(database.config.limits)
 
@@ -117,6 +122,19 @@ class Access:
         if (identity := identity_of(scope)).id:
             self._limits.usage_of(identity).requests.take()
 
+    def impersonate(self, scope: Scope, name: str, uid: str | None = None) -> None:
+        """Execute as the user ``name`` until :meth:`leave`. Raises Forbidden.
+
+        A transaction that continues passes its user's ``uid``, which a later namesake lacks.
+        """
+        target = self._database.impersonated(identity_of(scope), name)
+        if target is None or uid not in (None, target.uid):
+            raise Forbidden(  # the same for every cause, so that it reveals no user
+                "Cannot impersonate this user. It takes the privilege IMPERSONATE, and an active "
+                "user who is no administrator"
+            )
+        scope["state"]["impersonated"] = target
+
     def authorizing_statement(
         self, scope: Scope, statement: Statement, database: str
     ) -> AbstractContextManager[None]:
@@ -126,7 +144,7 @@ class Access:
         """
         needs = statement.program.requirements
         try:
-            needs.authorize(identity_of(scope), database)
+            needs.authorize(executor_of(scope), database)
         except Forbidden as error:
             self.audit.note_refusal(scope, error)
             raise
@@ -143,8 +161,10 @@ class Access:
 
     def leave(self, scope: Scope) -> None:
         """Release the read slot of a finished request or transaction."""
-        scope["state"].pop("used", None)
-        reads = scope["state"].pop("reads", None)
+        state = scope["state"]
+        state.pop("used", None)
+        state.pop("impersonated", None)
+        reads = state.pop("reads", None)
         if reads is not None:
             reads.leave()
 
@@ -185,7 +205,11 @@ class Access:
         state = scope["state"]
         need = state["need"]
         identity = self._authenticator.identify(scope, need, has_begun=outlives_token)
-        if identity is not state["identity"]:  # a principal is immutable
+        if "impersonated" in state:
+            state["identity"], target = identity, state["impersonated"]
+            self.impersonate(scope, target.name, target.uid)
+            require_still(state["impersonated"], state.get("used", ()))
+        elif identity is not state["identity"]:  # a principal is immutable
             authorize(identity, need, database_of(scope))
             require_still(identity, state.get("used", ()))
             state["identity"] = identity

@@ -39,6 +39,7 @@ __all__ = [
     "basic_authorization",
     "client_of",
     "digest_of",
+    "executor_of",
     "identity_of",
     "new_key",
 ]
@@ -81,6 +82,13 @@ def identity_of(scope: Mapping[str, Any]) -> Principal:
     """Return the principal of an admitted request, as of its latest check."""
     identity: Principal = scope["state"]["identity"]
     return identity
+
+
+def executor_of(scope: Mapping[str, Any]) -> Principal:
+    """Return the principal whose privileges apply: the impersonated user, or else the caller."""
+    state = scope["state"]
+    executor: Principal = state["impersonated" if "impersonated" in state else "identity"]
+    return executor
 
 
 class PasswordUnchecked(Unauthorized):
@@ -261,7 +269,8 @@ def _basic_credentials(authorization: bytes) -> tuple[str, str] | None:
 def client_of(scope: Scope) -> ClientInfo:
     """Describe the client of an admitted request."""
     state = scope["state"]
-    identity: Principal = state["identity"]
+    impersonates = "impersonated" in state
+    identity: Principal = state["impersonated" if impersonates else "identity"]
     return ClientInfo(
         identity.name,
         identity.id,
@@ -271,4 +280,5 @@ def client_of(scope: Scope) -> ClientInfo:
         principal=identity,
         on_login=partial(state.__setitem__, "login"),
         on_lock_wait=state["reads"].note_lock_wait if "reads" in state else None,
+        impersonator=state["identity"] if impersonates else None,
     )

@@ -19,7 +19,7 @@ from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.cypher.values import Datum, Node
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Terminated, TooLarge
-from kotoba_server.gateway.access import client_of, database_of, identity_of, note_write, used_by
+from kotoba_server.gateway.access import client_of, database_of, executor_of, note_write
 from kotoba_server.gateway.access.roles import ACCESS, authorize
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import served_by
@@ -29,7 +29,7 @@ from kotoba_server.gateway.neo4j.results import Format, Output
 from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import Draining, invalid
+from kotoba_server.gateway.problems import Draining, Forbidden, invalid
 from kotoba_server.gateway.transaction_metadata import isolation_in
 
 if TYPE_CHECKING:
@@ -72,6 +72,15 @@ class Exchange:
     def bookmarks(self) -> list[str]:
         return [] if self._session is None else [bookmark_of(self._session)]
 
+    def impersonate(self, name: str) -> None:
+        """Execute as the user ``name``. A later request of a transaction may only repeat it."""
+        access = self._handlers.access
+        with access.audit.noting_refusals(self._scope):
+            if self._transaction is None:
+                access.impersonate(self._scope, name)
+            elif not client_of(self._scope).impersonator or name != executor_of(self._scope).name:
+                raise Forbidden("Only the first request of a transaction chooses impersonatedUser")
+
     async def open(
         self,
         access_mode: str | None,
@@ -91,14 +100,14 @@ class Exchange:
         self._isolation = isolation_in(metadata)
         self._metadata = abridged_map(metadata or {})  # it may outlive the request's memory budget
         name = database_of(self._scope)
-        if name != SYSTEM_DATABASE and identity_of(self._scope).may("access", name):
+        if name != SYSTEM_DATABASE and executor_of(self._scope).may("access", name):
             await self._cluster.find_database(name)
 
     def begin(self) -> str:
         """Begin a transaction, and return its number."""
         if (name := database_of(self._scope)) != SYSTEM_DATABASE:
             with self._handlers.access.audit.noting_refusals(self._scope):
-                authorize(identity_of(self._scope), ACCESS, name)
+                authorize(executor_of(self._scope), ACCESS, name)
         mode = {
             "read_only": self._is_read_only,
             "session": self._session,
@@ -119,9 +128,9 @@ class Exchange:
     def transaction(self, number: str) -> Iterator[CypherTransaction]:
         """Any error rolls it back."""
         self._handlers.access.check(self._scope)
-        transactions, client = self._handlers.transactions, client_of(self._scope)
+        transactions = self._handlers.transactions
         try:
-            with transactions.using(self._id(number), client, used_by(self._scope)) as transaction:
+            with transactions.using(self._id(number), self._scope) as transaction:
                 if not transaction.is_open:
                     raise NotFound(f"The transaction is not open: {transaction.end_error().detail}")
                 self._is_read_only = transactions.entry(transaction.id).is_read_only

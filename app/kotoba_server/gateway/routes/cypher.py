@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Body, Depends, Header, Path, Request, Response
 
 from cluster_core.common.hlc import format_timestamp
-from kotoba_server.gateway.access import client_of, note_write
+from kotoba_server.gateway.access import note_write
 from kotoba_server.gateway.parsing.requests import ARROW
 from kotoba_server.gateway.paths import CYPHER_PATH
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
@@ -138,7 +138,7 @@ async def commit_transaction(
     body: CommitRequest,
 ) -> Response:
     """The transaction ends whatever the outcome. After `conflict`, run it again."""
-    with handlers_of(request).transactions.using(id, client_of(request.scope)) as transaction:
+    with handlers_of(request).transactions.using(id, request.scope) as transaction:
         note_write(request.scope)
         timestamp = await transaction.commit()
     return to_fastapi(json_response({"timestamp": format_timestamp(timestamp)}))

@@ -29,7 +29,7 @@ from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_re
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON
-from kotoba_server.gateway.problems import ClientGone, Forbidden, invalid, presentable
+from kotoba_server.gateway.problems import ClientGone, invalid, presentable
 from kotoba_server.gateway.rendering.responses import to_fastapi
 from kotoba_server.gateway.routes.route_classes import RawRoute
 from kotoba_server.gateway.schemas.neo4j import (
@@ -70,7 +70,7 @@ async def _query(
             query, has_types = await _read(request, exchange, allocation, Neo4jQuery, stack)
             query = query or Neo4jQuery()
             if query.impersonated_user:
-                raise Forbidden("Impersonation is not supported. Sign in as that user")
+                exchange.impersonate(query.impersonated_user)
             if step == "run" and not query.statement:
                 raise invalid("statement", "cannot be null or empty")
             time_slice = exchange.out.time_slice

@@ -28,6 +28,7 @@ class RunningTransaction(ResponseModel):
     statement_lock_count: int = 0
     statement_waited_ms: int = 0
     isolation: IsolationLevel = "serializable"
+    impersonator: str | None = None
 
 
 class RunningTransactions(ResponseModel):

@@ -47,7 +47,9 @@ class Neo4jQuery(_Model):
             "isolation level: `serializable` or `read-committed`."
         ),
     ] = None
-    impersonated_user: Annotated[str | None, Field(description="Not supported.")] = None
+    impersonated_user: Annotated[
+        str | None, Field(description="Run as this user. It takes the privilege `IMPERSONATE`.")
+    ] = None
 
 
 class Neo4jStatement(_Model):

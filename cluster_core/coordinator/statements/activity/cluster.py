@@ -124,7 +124,7 @@ class ClusterActivity:
         return [
             one
             for one in self.local.running.values()
-            if request.key_id in (None, one.client.owner) and (ids is None or one.id in ids)
+            if _belongs_to(one.client, request.key_id) and (ids is None or one.id in ids)
         ]
 
     async def _describe(self, request: _ActivityRequest) -> list[RunningTransaction]:
@@ -143,6 +143,12 @@ class ClusterActivity:
         for result in results:
             log.info("termination of %s %s: %s", result.id, reason, result.outcome)
         return results
+
+
+def _belongs_to(client: ClientInfo, owner: str | None) -> bool:
+    """An impersonated transaction belongs to both of its users."""
+    caller = client.impersonator
+    return owner in (None, client.owner) or (caller is not None and caller.uid == owner)
 
 
 def _may_see(client: ClientInfo, transaction: str) -> bool:

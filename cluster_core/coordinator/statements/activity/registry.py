@@ -120,6 +120,12 @@ class ActivityRegistry:
         """Terminate the transactions that have lost their credentials or a used privilege."""
         for activity in list(self.running.values()):
             before = activity.client.principal
+            if (caller := activity.client.impersonator) is not None:
+                caller = principals.current(caller)
+                target = principals.impersonated(caller, before.name) if caller else None
+                if target is None or target.uid != before.uid:
+                    activity.terminate("because its impersonation was revoked")
+                    continue
             if before.id and "access" in activity.privileges:
                 current = principals.current(before)
                 if principals.has_expired(before, now):
@@ -378,6 +384,7 @@ class Activity:
             statement_lock_count=max(0, lock_count - count_before) if statement else 0,
             statement_waited_ms=int(1000 * max(0, waited_s - waited_before_s)) if statement else 0,
             isolation=self.isolation,
+            impersonator=client.impersonator.name if client.impersonator else None,
         )
 
     def _claimants(self) -> list[Claimant]:
