@@ -62,6 +62,7 @@ nav:
       - operate/read-privileges.md
       - operate/single-sign-on.md
       - operate/tls.md
+      - operate/query-log.md
       - operate/monitoring.md
   - Reference:
       - reference/http-api.md

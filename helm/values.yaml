@@ -46,7 +46,7 @@ service:
   # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
   externalHost: ""
 
-# Further settings of docs/configuration.md, such as KOTOBA_BACKUP_TARGETS.
+# Further settings of docs/configuration.md, such as KOTOBA_BACKUP_TARGETS or KOTOBA_QUERY_LOG_DIR.
 # The schema refuses those that the chart sets.
 env: {}
 # A Secret with further variables, such as the credentials of a bucket.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -276,6 +276,8 @@ class Statement(NamedTuple):
     integer_ids: bool = False
     seed: bytes = b""
     """If set, every run draws the same random values."""
+    on_end: Callable[[str, BaseException | None], object] | None = None
+    """Called when a run has ended, with the id of its transaction and its error."""
 
     @property
     def required_access(self) -> Access | Literal["load"]:

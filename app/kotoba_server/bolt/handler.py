@@ -6,7 +6,9 @@ message, so after a revocation a client can neither send requests nor commit an 
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 from secrets import randbits
@@ -18,7 +20,7 @@ from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
-from cluster_core.errors import KotobaError, Terminated
+from cluster_core.errors import KotobaError, Terminated, Unavailable
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, TransactionMode, mode_of
 from kotoba_server.bolt.failures import failure_of
@@ -58,6 +60,7 @@ from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Draining, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
+from kotoba_server.query_log import QueryLog, log_failure
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
@@ -72,6 +75,8 @@ OUT_BYTES: Final = 64 << 10
 _WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
+_LOGGED: Final = ("RUN", "BEGIN", "COMMIT")
+"""Messages that need the query log. All have a line if they fail."""
 
 _DONE: Final = success({})
 _HAS_MORE: Final = success({"has_more": True})
@@ -101,6 +106,7 @@ class BoltHandler:
         """Offset in ``out`` of the unsent part of the current response."""
         self._database = gateway.database
         self._access = gateway.access
+        self._query_log = gateway.access.query_log
         self._metrics = gateway.metrics
         self._pace = gateway.time_slice()
         self._budget = gateway.parameter_memory.budget
@@ -151,6 +157,8 @@ class BoltHandler:
         try:
             request = await self._read(data)
             name = self._scope["path"] = request.name
+            if self._query_log is not None and name in _LOGGED:
+                self._open_entry(self._query_log, request)
             if isinstance(request, messages.Goodbye):
                 self.end()
             elif self.session.admits(request):
@@ -170,14 +178,37 @@ class BoltHandler:
         except Exception as exception:
             del self.out[self._response_start :]
             error = presentable(exception, doing=f"answering {name} of Bolt")
+            if name == "UNREAD" and self._query_log is not None:  # it may have been a RUN
+                self._scope["path"] = name
+                with suppress(Unavailable):
+                    self._open_entry(self._query_log, None)
+            log_failure(self._scope, error)
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
             del error  # a cycle with this frame would keep all of the statement's memory
+        except CancelledError as cancellation:
+            log_failure(self._scope, cancellation)
+            raise
+        if self._query_log is not None:
+            self._scope["state"].pop("logged", None)
         if self._byte_limit is not None and self.session.is_authenticated:
             self._byte_limit.spend(len(self.out) - self._response_start)
         self._allocation.close()
         if not self.session.holds:
             self._release()
+
+    def _open_entry(self, query_log: QueryLog, request: Request | None) -> None:
+        """Open the query log's entry for a message that is not ignored. Raises Unavailable."""
+        if self.session.ignores or not self.session.is_authenticated:
+            return
+        entry = query_log.open(self._scope, self._transaction_database)
+        if self._transaction is not None:
+            entry.transaction_id, entry.metadata = self._transaction.id, self._begun.tx_metadata
+        elif isinstance(request, messages.Run | messages.Begin):
+            entry.database = database_name(request.options.db, entry.caller)
+            entry.metadata = request.options.tx_metadata
+        if isinstance(request, messages.Run):
+            entry.unparsed = request.statement
 
     def receives(self, size: int, *, may_refuse: bool) -> None:
         """Charge ``size`` received bytes to the key. Raises RateLimited only if ``may_refuse``."""
@@ -335,6 +366,9 @@ class BoltHandler:
 
     def _begin_on(self, database: str) -> None:
         options, self._transaction_database = self._begun, database
+        client = self._new_client(options)
+        if self._query_log is not None:
+            self._query_log.watch_transaction(self._scope, client)
         self._transaction = self._served(database).begin_cypher(
             read_only=self._mode.read_only,
             consistency=self._mode.consistency,
@@ -344,7 +378,7 @@ class BoltHandler:
             eager_constraints=True,
             integer_ids=True,
             stream=True,
-            client=self._new_client(options),
+            client=client,
             isolation=self._mode.isolation,
         )
 
@@ -364,11 +398,14 @@ class BoltHandler:
         statement = await self._served(self._session_database).prepare_cypher(
             run.statement, run.parameters, integer_ids=True
         )
+        if self._query_log is not None:
+            statement = self._scope["state"]["logged"].watch(statement)
         needs = statement.program.requirements
         database = needs.database_in(self._session_database)
         try:
             result = await self._execute(statement, database, run.options)
         except CypherError as error:
+            log_failure(self._scope, error)
             is_read = error.phase == RUNTIME and statement.required_access == "read"
             if not (is_read and statement.program.columns):
                 raise
@@ -542,6 +579,8 @@ class BoltHandler:
             self._impersonate(options.imp_user)
         principal = executor_of(self._scope)
         name = self._session_database = database_name(options.db, principal)
+        if self._query_log is not None:
+            self._scope["state"]["logged"].database = name
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
         self._allocation.owner = Owner(Tenant(name, principal.tenant))

@@ -165,6 +165,9 @@ def _dev(
     oidc_file: Annotated[
         Path | None, typer.Option(help="File with single sign-on settings. Needs KOTOBA_AUTH.")
     ] = None,
+    query_log_dir: Annotated[
+        Path | None, typer.Option(help="Folder into which each server writes its query log.")
+    ] = None,
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
@@ -177,6 +180,8 @@ def _dev(
         "backup_targets": backup_targets,
         "isolation": isolation,
     }
+    if query_log_dir is not None:
+        settings["query_log_dir"] = query_log_dir.absolute()
     dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
 
 

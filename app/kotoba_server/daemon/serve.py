@@ -9,8 +9,8 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from kotoba_server.gateway.main import Gateway
     from kotoba_server.http.server import ProtocolFactory
     from kotoba_server.peers.transport import HttpTransport
+    from kotoba_server.query_log import QueryLog
 
 __all__ = ["serve"]
 
@@ -93,10 +94,30 @@ def _run_node(settings: NodeSettings) -> None:
     _migrate(settings.data_path)
     send_last_traces = _start_traces(settings.node_id)
     try:
-        with asyncio.Runner(loop_factory=_loop_factory()) as runner:
-            runner.run(_serve(settings, tls))
+        with (
+            _query_log(settings) as query_log,
+            asyncio.Runner(loop_factory=_loop_factory()) as runner,
+        ):
+            runner.run(_serve(settings, tls, query_log))
     finally:
         send_last_traces()
+
+
+@contextmanager
+def _query_log(settings: NodeSettings) -> Iterator[QueryLog | None]:
+    if settings.query_log_dir is None:
+        yield None
+        return
+    from kotoba_server.query_log import LogFile, QueryLog
+
+    path = settings.query_log_dir / f"{settings.node_id}.jsonl"
+    try:
+        file = LogFile(path)
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"--query-log-dir: cannot write {path}: {why}", exit_code=2) from None
+    with closing(file):
+        yield QueryLog(file)
 
 
 def _import_server(settings: NodeSettings) -> None:
@@ -141,7 +162,7 @@ def _loop_factory() -> Any:
     return LookupLoop
 
 
-async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
+async def _serve(settings: NodeSettings, tls: NodeTls | None, query_log: QueryLog | None) -> None:
     stopped = asyncio.Event()
     _stop_on_signals(stopped)
     stdin = _Stdin(stopped)
@@ -156,7 +177,9 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
         wants_keys = is_exposed(bound) and not settings.insecure
         _import_server(settings)
         sign_on = _single_sign_on(settings)
-        cluster = _compose(settings, transport, tls, lacks, sign_on, wants_keys=wants_keys)
+        cluster = _compose(
+            settings, transport, tls, lacks, sign_on, query_log, wants_keys=wants_keys
+        )
         if tls is not None:
             tls.on_refused = cluster.report_certificate
         _print_introduction(settings, _insecurity(lacks))
@@ -252,6 +275,7 @@ def _compose(
     tls: NodeTls | None,
     lacks: list[str],
     sign_on: SingleSignOn | None,
+    query_log: QueryLog | None,
     *,
     wants_keys: bool,
 ) -> KotobaCluster:
@@ -267,6 +291,8 @@ def _compose(
             known.certificate = Certificate(int(tls.left_s), is_refused=tls.problem is not None)
         if sign_on is not None:
             known.oidc_fingerprint, known.oidc_problems = sign_on.fingerprint, sign_on.problems()
+        if query_log is not None:
+            known.query_log_problem = query_log.file.problem()
         return known
 
     cluster = KotobaCluster(
@@ -306,6 +332,7 @@ def _compose(
         root_path=settings.root_path or "",
         trusted_proxies=settings.trusted_proxies,
         cautions=cautions,
+        query_log=query_log,
         wants_keys=wants_keys,
         sign_on=sign_on,
         certificate_expires_at=lambda: None if tls is None else tls.expires_at,
@@ -393,6 +420,8 @@ def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
     if settings.peer_address is not None:
         _say(f"  for peers at  {settings.peer_advertised}")
     _say(f"  data in       {settings.data_path}")
+    if settings.query_log_dir is not None:
+        _say(f"  query log in  {settings.query_log_dir}")
     own = settings.peer_advertised or settings.advertised
     peers = [peer for peer in settings.peers if peer != own]
     if peers:

@@ -283,6 +283,8 @@ class DataHandlers:
         statement = await served_by(scope, self._database).prepare_cypher(
             request.statement, parameters
         )
+        if "logged" in scope["state"]:
+            statement = scope["state"]["logged"].watch(statement)
         kind = statement.required_access
         only_reads = kind in ("read", "load")
         if only_reads:  # clients cannot tell, so they send a key with every statement
@@ -323,6 +325,8 @@ class DataHandlers:
             raise Draining
         client = client_of(scope)
         client.metadata = metadata
+        if self.access.query_log is not None:
+            self.access.query_log.watch_transaction(scope, client)
         with self.access.audit.noting_refusals(scope):
             return self.transactions.begin(
                 served_by(scope, self._database), client, timeout_ms, **options
@@ -341,6 +345,8 @@ class DataHandlers:
             statement = await served_by(scope, self._database).prepare_cypher(
                 request.statement, parameters
             )
+            if "logged" in scope["state"]:
+                statement = scope["state"]["logged"].watch(statement)
             kind = statement.required_access
             needs = statement.program.requirements
             database = needs.database_in(database_of(scope))

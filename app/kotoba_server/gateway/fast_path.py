@@ -37,6 +37,7 @@ from kotoba_server.gateway.problems import (
     shutdown_response,
 )
 from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
+from kotoba_server.query_log import log_failure
 
 __all__ = ["FastPath"]
 
@@ -78,7 +79,8 @@ class FastPath:
             started = scope.get("started") or perf_counter()
             try:
                 response = await respond(scope, receive)
-            except ClientGone:
+            except ClientGone as gone:
+                log_failure(scope, gone)
                 return
             except asyncio.CancelledError:
                 response = shutdown_response(scope)

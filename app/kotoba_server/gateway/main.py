@@ -92,6 +92,7 @@ from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
+from kotoba_server.query_log import QueryLog, log_failure
 from kotoba_server.request_ids import with_id
 
 if TYPE_CHECKING:
@@ -143,6 +144,7 @@ def create_app(
     trusted_proxies: Collection[str] = (),
     internal: ASGIApp | None = None,
     sign_on: SingleSignOn | None = None,
+    query_log: QueryLog | None = None,
 ) -> Gateway:
     """Create the ASGI application that serves ``database``.
 
@@ -157,10 +159,18 @@ def create_app(
     - ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is trusted.
     - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
+    - ``query_log``: records every statement and data request, also those of Bolt.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
-    access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys, sign_on=sign_on)
+    access = Access(
+        database,
+        api.routes,
+        AuditLog(),
+        wants_keys=wants_keys,
+        sign_on=sign_on,
+        query_log=query_log,
+    )
     bodies = Bodies(access, database.config.limits, database.memory)
     handlers = DataHandlers(database, access, bodies, forward_default=forward_default)
     api.state.database = database
@@ -319,7 +329,7 @@ class Gateway:
         self._proxy = proxy
         self._internal = internal
         self._pages = MemberCors(self._admit, origins)
-        nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted)
+        nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted, proxy)
         self.prompt: Final = None if is_traced() else nodes.take
         """Lets the HTTP server serve a point read without creating a task."""
         self._handlers: DataHandlers = api.state.handlers
@@ -401,6 +411,9 @@ class Gateway:
                     await with_id(serve, scope, receive, send)
                 else:
                     await serve(scope, receive, send)
+        except BaseException as error:
+            log_failure(scope, error)
+            raise
         finally:
             self._in_flight -= 1
             self.access.audit.note_end(scope)
@@ -493,12 +506,14 @@ def _error_response(exception: Exception, scope: Scope) -> HttpResponse:
     if "is_neo4j" not in scope:
         return error_response(exception, scope)
     error = presentable(exception, doing=f"answering {scope['path']!r}")
+    log_failure(scope, error)
     return errors_response(error, scope, {"errors": [error_json(error)]}, error.status)
 
 
 async def _send_nothing(request: Request, exception: Exception) -> Response:
     if isinstance(exception, BodyIncomplete):
         skip_audit(request.scope)
+    log_failure(request.scope, exception)
     return _NoResponse()
 
 

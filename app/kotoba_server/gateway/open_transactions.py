@@ -22,6 +22,7 @@ from kotoba_server.gateway.access import Access, client_of, used_by
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import RateLimited
+from kotoba_server.query_log import log_failure
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherTransaction
@@ -93,6 +94,8 @@ class OpenTransactions:
                 "This server has no such transaction. All requests of a transaction must reach "
                 "the server that began it"
             )
+        if (logged := scope["state"].get("logged")) is not None:
+            logged.transaction_id, logged.metadata = id, entry.client.metadata
         if entry.is_busy:
             raise InvalidRequest("This transaction is still running another request")
         entry.is_busy = True
@@ -106,7 +109,8 @@ class OpenTransactions:
             entry.client.principal, entry.client.is_admin = client.principal, client.is_admin
             yield entry.transaction
             entry.used.update(used_by(scope))
-        except BaseException:
+        except BaseException as error:
+            log_failure(scope, error)
             entry.transaction.rollback()
             raise
         finally:

@@ -18,6 +18,7 @@ from cluster_core.coordinator.read.point_reads import Stored
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.gateway.access import READ, Access
 from kotoba_server.gateway.access.origin_checks import OriginChecks
+from kotoba_server.gateway.access.proxies import ReverseProxy
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.parsing.requests import headers_of, session_of
 from kotoba_server.gateway.paths import NODE_PATH, NODE_PREFIX
@@ -57,11 +58,14 @@ class PointReadHandler:
         guards: tuple[OriginChecks, Access],
         metrics: Metrics,
         admitted: ASGIApp,
+        proxy: ReverseProxy | None = None,
     ) -> None:
         self._database = database
         self._origins, self._access = guards
         self._metrics = metrics
         self._admitted = admitted
+        self._proxy = proxy if self._access.query_log else None
+        """Only the query log needs the address of the client behind it."""
         self._limits = database.config.limits
 
     def take(self, request: PendingRequest) -> bool:
@@ -77,7 +81,7 @@ class PointReadHandler:
                 return False
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
             self._origins.check(scope)
-            self._access.admit(scope, READ)
+            self._access.admit(self._proxy.rewritten(scope) if self._proxy else scope, READ)
         except Exception:  # the normal path reports and logs the error
             return False
         callback = partial(self._on_read, request, session or 0, started, timeout_ms)

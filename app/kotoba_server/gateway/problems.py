@@ -50,6 +50,7 @@ from cluster_core.errors import (
     TooLarge,
     Unavailable,
 )
+from kotoba_server.query_log import log_failure
 from kotoba_server.request_ids import REQUEST_ID, request_id_of
 from kotoba_server.settings import NodeSettings, option_of
 
@@ -265,6 +266,7 @@ def shutdown_response(scope: Mapping[str, Any]) -> HttpResponse:
             "still be. Retry at another server, with the same Idempotency-Key for a "
             "write"
         )
+    log_failure(scope, error)
     return problem_response(error, (b"connection", b"close"))
 
 
@@ -273,6 +275,7 @@ def error_response(exception: BaseException, scope: Scope) -> HttpResponse:
     request_id = request_id_of(scope)
     what = f"{scope['method']} {scope['path']!r}, request {request_id.decode()}"
     error = presentable(exception, doing=f"answering {what}")
+    log_failure(scope, error)
     named = (REQUEST_ID, request_id)
     if not isinstance(error, NotLeader):
         return problem_response(error, named)

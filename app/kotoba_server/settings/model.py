@@ -141,6 +141,9 @@ class _ProcessSettings(BaseSettings):
     oidc_file: Path | None = setting_field(None, Subject.SECURITY)
     """File with Neo4j's dbms.security.oidc.* settings, the same on all servers. Tokens of these
     identity providers then work like API keys. Default: no single sign-on."""
+    query_log_dir: Path | None = setting_field(None, Subject.SECURITY)
+    """Folder of the query log, <node id>.jsonl, which has a line for each statement and data
+    request. While it cannot be written, the server refuses them. Default: no query log."""
     tls_shared_name: str | None = setting_field(None, Subject.SECURITY)
     """DNS name in a certificate that all servers share, as the pods of one template do. Peers are
     then the holders of a certificate from --tls-ca with exactly this name. Default: each server has

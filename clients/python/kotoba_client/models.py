@@ -773,6 +773,8 @@ class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The part of ``waited_ms`` that the current statement has added."""
     isolation: RunningTransactionIsolation | None = None
     """The level in force. Only an explicit write transaction can be ``read-committed``."""
+    impersonator: str | None = None
+    """The authenticated user, if it impersonates ``username``."""
 
     def __post_init__(self) -> None:
         force_setattr(self, "metadata", value_from_json(self.metadata))

@@ -3818,7 +3818,7 @@ export interface components {
             databases?: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "index_missing" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "oidc_differs" | "oidc_unreachable" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "index_missing" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "query_log_failed" | "insecure" | "keys_bypassed" | "oidc_differs" | "oidc_unreachable" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -4376,7 +4376,7 @@ export interface components {
             } | null;
             /**
              * Impersonateduser
-             * @description Not supported.
+             * @description Run as this user. It takes the privilege `IMPERSONATE`.
              */
             impersonatedUser?: string | null;
         };
@@ -5531,6 +5531,11 @@ export interface components {
              * @enum {string}
              */
             isolation?: "serializable" | "read-committed";
+            /**
+             * Impersonator
+             * @description The authenticated user, if it impersonates `username`.
+             */
+            impersonator?: string | null;
         };
         /**
          * RunningTransactions

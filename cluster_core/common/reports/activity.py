@@ -57,6 +57,10 @@ class ClientInfo:
     """Called with True before its statement may wait for locks, and with False afterwards."""
     impersonator: Principal | None = None
     """The authenticated user, if it impersonates :attr:`principal`."""
+    on_transaction_end: (
+        Callable[[str, Literal["commit", "rollback"], BaseException | None], object] | None
+    ) = None
+    """Called with the id of its explicit transaction. A commit with an error may have happened."""
 
     @property
     def owner(self) -> str:

@@ -79,6 +79,7 @@ Code = Literal[
     "follower_behind",
     "follower_stopped",
     "follower_silent",
+    "query_log_failed",
     "insecure",
     "keys_bypassed",
     "oidc_differs",
@@ -129,6 +130,8 @@ class Surroundings(msgspec.Struct, array_like=True):
     """A hash of the single sign-on settings; empty without any."""
     oidc_problems: dict[str, str] = {}
     """The reason for each identity provider whose keys or metadata cannot be fetched."""
+    query_log_problem: str | None = None
+    """The reason why the query log cannot be written."""
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):

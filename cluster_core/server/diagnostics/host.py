@@ -10,7 +10,14 @@ from cluster_core.common.types import NodeName, name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration, listed
 
-__all__ = ["certificates", "insecure", "keys_bypassed", "task_failed", "versions_differ"]
+__all__ = [
+    "certificates",
+    "insecure",
+    "keys_bypassed",
+    "query_log_failed",
+    "task_failed",
+    "versions_differ",
+]
 
 EXPIRES_SOON_S: Final = 14 * 24 * 3600
 """Warn this long before a certificate expires, enough to outlast an operator's holiday."""
@@ -30,6 +37,21 @@ def insecure(facts: Facts) -> Iterator[Issue]:
             command=f"kotoba-cluster certs --out certs --node {nodes[0]}=HOST",
             nodes=nodes,
         )
+
+
+def query_log_failed(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        if (problem := report.surroundings.query_log_problem) is not None:
+            name = name_of(node)
+            yield Issue(
+                code="query_log_failed",
+                severity="critical",
+                summary=f"{name} cannot write its query log, and refuses data requests: {problem}",
+                action="Free space in its --query-log-dir, or repair that folder. "
+                "The server resumes by itself. Check its disks with",
+                command="df -h",
+                nodes=[name],
+            )
 
 
 def keys_bypassed(facts: Facts) -> Iterator[Issue]:

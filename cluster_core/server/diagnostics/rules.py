@@ -36,6 +36,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     members.partition_without_leader,
     hardware.disk_failed,
     hardware.disk_full,
+    host.query_log_failed,
     members.member_silent,
     members.member_mute,
     members.connection_missing,

@@ -411,6 +411,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         with_report("node1", surroundings=Surroundings(oidc_problems={"corp": "timeout"})),
         [("warning", "oidc_unreachable", "node1 cannot fetch from the identity provider corp: t")],
     ),
+    (
+        with_report("node1", surroundings=Surroundings(query_log_problem="permission denied")),
+        [("critical", "query_log_failed", "node1 cannot write its query log")],
+    ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (
         around("node1", [], False, Certificate(5 * 86_400)),

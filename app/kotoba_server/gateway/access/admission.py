@@ -27,9 +27,17 @@ from kotoba_server.gateway.access.authentication import (
     identity_of,
 )
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
-from kotoba_server.gateway.access.roles import SIGNED_IN, Need, RouteTable, authorize, require_seen
+from kotoba_server.gateway.access.roles import (
+    SIGNED_IN,
+    Need,
+    RouteTable,
+    authorize,
+    is_data_request,
+    require_seen,
+)
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Forbidden, RateLimited
+from kotoba_server.query_log import QueryLog
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Statement
@@ -79,9 +87,11 @@ class Access:
         *,
         wants_keys: bool = False,
         sign_on: SingleSignOn | None = None,
+        query_log: QueryLog | None = None,
     ) -> None:
         self.audit: Final = Auditor(audit)
         self._authenticator = Authenticator(database, wants_keys=wants_keys, sign_on=sign_on)
+        self.query_log: Final = query_log
         self._database = database
         self._routes = RouteTable(routes)
         self._limits = RateLimits(database.config.limits)
@@ -90,13 +100,18 @@ class Access:
         """Admit a request and store its identity in the scope. Call :meth:`leave` when it ends.
 
         Pass ``need`` to skip the route lookup. Raises Unauthorized, Forbidden, RateLimited, or
-        Unavailable if this server's copy of the keys is too stale. After PasswordUnchecked, call
-        :meth:`log_in` and try again. Takes 3 to 4 µs.
+        Unavailable if this server's copy of the keys is too stale or its query log is unwritable.
+        After PasswordUnchecked, call :meth:`log_in` and try again. Takes 3 to 4 µs.
         """
         need = need or self._routes.need_of(scope)
         state = scope.setdefault("state", {})
         identity = state["identity"] = self._authenticator.identify(scope, need)
         state["need"] = need
+        if self.query_log is not None:
+            if "logged" in state:  # opened by Bolt, or by an earlier attempt
+                state["logged"].caller = identity
+            elif scope["type"] != "bolt" and is_data_request(scope, need):
+                self.query_log.open(scope, database_of(scope))
         authorize(identity, need, database_of(scope))
         if "served" in scope and need is not SIGNED_IN:
             require_seen(identity, scope["database"])
@@ -134,6 +149,8 @@ class Access:
                 "user who is no administrator"
             )
         scope["state"]["impersonated"] = target
+        if (entry := scope["state"].get("logged")) is not None:
+            entry.impersonated = target
 
     def authorizing_statement(
         self, scope: Scope, statement: Statement, database: str
@@ -160,8 +177,10 @@ class Access:
         return self.audit.statement(scope, writes=writes)
 
     def leave(self, scope: Scope) -> None:
-        """Release the read slot of a finished request or transaction."""
+        """Release the read slot of a finished request or transaction, and log a data request."""
         state = scope["state"]
+        if "logged" in state and state["need"] is not SIGNED_IN:  # else its statements have lines
+            state["logged"].end()
         state.pop("used", None)
         state.pop("impersonated", None)
         reads = state.pop("reads", None)

@@ -30,6 +30,7 @@ __all__ = [
     "Need",
     "RouteTable",
     "authorize",
+    "is_data_request",
     "require_seen",
 ]
 
@@ -216,6 +217,13 @@ class RouteTable:
             if reading is OPEN:  # the methods of a public path are public too
                 return OPEN
         return DISCOVER  # a 404 also requires a key
+
+
+def is_data_request(scope: Scope, need: Need) -> bool:
+    """Return True unless a route is public, reports a status, or administers the cluster."""
+    if need is ADMIN:
+        return path_of(scope).startswith(("/v1/archive", "/v1/loads/"))
+    return not (need is OPEN or need is WATCH_OWN or need.may_be_old)
 
 
 def authorize(identity: Principal, need: Need, database: str) -> None:

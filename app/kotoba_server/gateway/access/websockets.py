@@ -20,6 +20,7 @@ from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.access.authentication import basic_authorization
 from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_response
+from kotoba_server.query_log import log_failure
 
 __all__ = ["close_reason", "serve_socket"]
 
@@ -47,6 +48,8 @@ async def serve_socket(
             others = (header for header in scope["headers"] if header[0] != b"origin")
             scope = {**scope, "headers": [*others, given]}
         with access.subscribing(await access.log_in_and_admit(scope)):
+            if (entry := scope["state"].get("logged")) is not None:
+                entry.end()  # at its start, since it may last for weeks
             if lasts := scope.get("lasts"):
                 lasts()
             await _while_admitted(app(scope, socket.receive, socket.send), access, scope)
@@ -54,6 +57,7 @@ async def serve_socket(
         return
     except KotobaError as error:
         access.audit.note_refusal(scope, error)
+        log_failure(scope, error)
         await socket.refuse(error)
 
 

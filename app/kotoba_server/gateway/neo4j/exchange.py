@@ -99,6 +99,8 @@ class Exchange:
         )
         self._isolation = isolation_in(metadata)
         self._metadata = abridged_map(metadata or {})  # it may outlive the request's memory budget
+        if "logged" in self._scope["state"]:
+            self._scope["state"]["logged"].metadata = self._metadata
         name = database_of(self._scope)
         if name != SYSTEM_DATABASE and executor_of(self._scope).may("access", name):
             await self._cluster.find_database(name)
@@ -155,6 +157,8 @@ class Exchange:
         """Run a statement, and append its result to the output."""
         body, begin = self.out.body, len(self.out.body)
         statement = await self._database.prepare_cypher(text, parameters, integer_ids=True)
+        if "logged" in self._scope["state"]:
+            statement = self._scope["state"]["logged"].watch(statement)
         has_committed = False
         try:
             first = await self._run(statement)

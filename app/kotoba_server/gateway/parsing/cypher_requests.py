@@ -22,6 +22,7 @@ from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
+from kotoba_server.query_log import log_statement
 
 __all__ = ["read_cypher_request"]
 
@@ -45,6 +46,8 @@ async def read_cypher_request(
         from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
         request = _validated(await parse_object(body, time_slice, allocation.add))
+    if "logged" in scope["state"]:
+        log_statement(scope, request.statement)
     parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
     allocation.add(-len(body))
     return request, parameters

@@ -41,6 +41,7 @@ from kotoba_server.gateway.schemas.neo4j import (
     Neo4jStatements,
 )
 from kotoba_server.gateway.schemas.values import Omissible
+from kotoba_server.query_log import log_failure, log_statement
 
 __all__ = ["root_url", "router"]
 
@@ -97,6 +98,7 @@ async def _query(
         raise
     except Exception as exception:
         error = presentable(exception, doing="answering the Query API")
+        log_failure(request.scope, error)
         failure = error_json(error, commits=exchange.commits)
         if isinstance(error, TransactionNotFound):
             failure["code"] = "Neo.ClientError.Request.Invalid"
@@ -114,12 +116,21 @@ async def _read(
 ) -> tuple[M | None, bool]:
     """Read the body, and then enter the path's transaction, which a bad body rolls back too."""
     try:
-        return await read_request(
+        body, has_types = await read_request(
             exchange.bodies, request.scope, request.receive, allocation, model
         )
+        if "logged" in request.scope["state"] and (text := _first_statement(body)):
+            log_statement(request.scope, text)
+        return body, has_types
     finally:
         if number := request.path_params.get("id"):
             stack.enter_context(exchange.transaction(number))
+
+
+def _first_statement(body: BaseModel | None) -> str | None:
+    if isinstance(body, Neo4jStatements) and body.statements:
+        return body.statements[0].statement
+    return body.statement if isinstance(body, Neo4jQuery) else None
 
 
 def _kept_status(error: KotobaError, exchange: Exchange) -> int | None:
@@ -150,6 +161,8 @@ async def _statements(
             if not number and (commits or step == "begin"):
                 stack.enter_context(exchange.transaction(number := exchange.begin()))
             for statement in statements:
+                if "logged" in request.scope["state"]:
+                    log_statement(request.scope, statement.statement)
                 await _write(statement, exchange)
             if commits:
                 await exchange.commit()
@@ -163,6 +176,7 @@ async def _statements(
         raise
     except Exception as exception:
         refusal = presentable(exception, doing="answering the transactional API")
+        log_failure(request.scope, refusal)
         summary["errors"] = [failure := error_json(refusal, commits=exchange.commits)]
         if isinstance(refusal, InvalidRequest) and not is_read:
             failure["code"] = "Neo.ClientError.Request.InvalidFormat"

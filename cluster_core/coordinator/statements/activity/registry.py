@@ -256,6 +256,8 @@ class Activity:
             elapsed_ms = 1000 * (self._registry.clock.steady_s() - self._statement_began_s)
         if self.usage is not None:
             self.record(self.usage, elapsed_ms / 1000, has_failed=error is not None)
+        if statement.on_end is not None:
+            statement.on_end(self.id, error)
         if 0 < self._registry.slow_ms <= elapsed_ms:
             failure = error.code if isinstance(error, KotobaError) else "interrupted"
             log.warning(

@@ -47,6 +47,8 @@ from cluster_core.errors import (
     Conflict,
     InvalidRequest,
     KotobaError,
+    RequestError,
+    RetryError,
     TooLarge,
 )
 
@@ -216,6 +218,7 @@ class OpenTransaction:
         self._require_open()
         self._close()  # the transaction ends whatever the outcome
         isolation, deadline = self._isolation, self._step()
+        on_end = self._activity.client.on_transaction_end
         try:
             isolation.locks.begin_statement(is_commit=True)
             if self._context.limits.lock_waits == "hold":
@@ -225,12 +228,18 @@ class OpenTransaction:
                 timestamp = await self._commit_changes(deadline)
             else:
                 timestamp = await isolation.end_without_changes(deadline)
-        except Conflict as error:
-            await self._prepare_retry(error)
+        except BaseException as error:
+            if on_end is not None:
+                is_certain = isinstance(error, RequestError | RetryError)
+                on_end(self.id, "rollback" if is_certain else "commit", error)
+            if isinstance(error, Conflict):
+                await self._prepare_retry(error)
             raise
         finally:
             isolation.close()
             self._activity.end()
+        if on_end is not None:
+            on_end(self.id, "commit", None)
         return max(timestamp, self._session) or self._context.clock.latest
 
     async def _commit_changes(self, deadline: float) -> Timestamp:
@@ -256,6 +265,9 @@ class OpenTransaction:
             self._close()
             self._isolation.close()
             self._activity.end()
+            if (on_end := self._activity.client.on_transaction_end) is not None:
+                is_forced = self._has_expired or self._activity.reason is not None
+                on_end(self.id, "rollback", self.end_error() if is_forced else None)
 
     def _close(self) -> None:
         self.is_open = False

@@ -1,0 +1,145 @@
+"""Entries of the query log: each follows one request or statement, and then writes its line.
+
+An entry is opened as soon as the client is known, and is kept in ``scope["state"]["logged"]``. Its
+query is the method and the path, until :func:`log_statement` supplies a text. Once a statement
+runs, its coordinator reports the end, which for a streamed result comes long after the first rows.
+Any earlier error arrives through :func:`log_failure`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, Final
+
+import orjson
+
+from cluster_core.common.reports.activity import ClientInfo, database_of_transaction
+from cluster_core.common.security.principals import Principal
+from cluster_core.coordinator.statements.activity.registry import abridged_map
+from cluster_core.errors import KotobaError, Unavailable
+from kotoba_server.query_log.log_file import LogFile
+from kotoba_server.query_log.masking import masked, masked_unparsed
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import Statement
+
+__all__ = ["Entry", "QueryLog", "log_failure", "log_statement"]
+
+_AS_LINE: Final = orjson.OPT_APPEND_NEWLINE
+
+
+class QueryLog:
+    """The query log of one server."""
+
+    def __init__(self, file: LogFile) -> None:
+        self.file: Final = file
+
+    def require_writable(self) -> None:
+        if (problem := self.file.problem()) is not None:
+            raise Unavailable(
+                f"This server cannot write its query log: {problem}. Retry at another server"
+            )
+
+    def open(self, scope: Mapping[str, Any], database: str) -> Entry:
+        """Open the entry of an authenticated request. Raises Unavailable."""
+        self.require_writable()
+        entry = scope["state"]["logged"] = Entry(self, scope, database)
+        return entry
+
+    def watch_transaction(self, scope: Mapping[str, Any], client: ClientInfo) -> None:
+        """Log the end of the explicit transaction that ``client`` is about to begin."""
+        entry = Entry(self, scope, "")
+        entry.query, entry.metadata = None, client.metadata
+        client.on_transaction_end = entry.end_in_transaction
+
+
+class Entry:
+    """A pending line. Its owner sets the public attributes as it learns them."""
+
+    transaction_id: str | None = None
+    metadata: Mapping[str, Any] | None = None
+    unparsed: str | None = None
+    """The text of a statement before :meth:`watch`. It takes the place of ``query``."""
+    is_watching = False
+    _event: str | None = None
+    """The event of the line that it has written."""
+
+    def __init__(self, log: QueryLog, scope: Mapping[str, Any], database: str) -> None:
+        self.log: Final = log
+        self.database = database
+        path = scope.get("given_path") or scope["path"]
+        self.query: str | None = f"{scope.get('method', 'GET')} {path}"
+        self.caller: Principal = scope["state"]["identity"]
+        self.impersonated: Principal | None = scope["state"].get("impersonated")
+        host, port = scope.get("client") or ("unknown", 0)
+        self._connection = f"{scope['type']} {host}:{port}"
+        self._began_s = perf_counter()
+
+    def watch(self, statement: Statement) -> Statement:
+        """Return the statement to run in place of ``statement``, which reports its end here."""
+        self.query, self.unparsed, self.is_watching = masked(statement.text), None, True
+        self.database = statement.program.requirements.use or self.database
+        return statement._replace(on_end=self._end_statement)
+
+    def end(self, error: BaseException | None = None) -> None:
+        """Write the line, unless that has been done."""
+        if self._event is None:
+            self._write("success" if error is None else "fail", error)
+
+    def _end_statement(self, transaction_id: str, error: BaseException | None) -> None:
+        # A read may run again after a repair of the store. Its failure must not hide its success.
+        event = "success" if error is None else "fail"
+        if self._event not in (event, "success"):
+            self.end_in_transaction(transaction_id, event, error)
+
+    def end_in_transaction(
+        self, transaction_id: str, event: str, error: BaseException | None
+    ) -> None:
+        self.transaction_id, self.database = transaction_id, database_of_transaction(transaction_id)
+        self._write(event, error)
+
+    def _write(self, event: str, error: BaseException | None) -> None:
+        self._event, caller = event, self.caller
+        fields = {
+            "time": datetime.now(UTC),
+            "event": event,
+            "database": self.database,
+            "authenticatedUser": caller.name,
+            "executingUser": (self.impersonated or caller).name,
+            "source": f"{self._connection} {caller.id}" if caller.id else self._connection,
+            "transactionId": self.transaction_id,
+            "query": self.query if self.unparsed is None else masked_unparsed(self.unparsed),
+            "elapsedTimeMs": int(1000 * (perf_counter() - self._began_s)),
+            "annotationData": abridged_map(self.metadata) if self.metadata else {},
+            "failureReason": None if error is None else _code_of(error),
+        }
+        try:
+            line = orjson.dumps(fields, option=_AS_LINE)
+        except orjson.JSONEncodeError:  # a lone surrogate, which only an escape can represent
+            line = json.dumps(fields, default=datetime.isoformat).encode() + b"\n"
+        self.log.file.append(line)
+
+
+def _code_of(error: BaseException) -> str:
+    """A message may quote values, so it is never logged."""
+    return error.code if isinstance(error, KotobaError) else "interrupted"
+
+
+def log_statement(scope: Mapping[str, Any], text: str) -> None:
+    """Announce the next statement of an HTTP request. Raises Unavailable."""
+    entry: Entry | None = scope["state"].get("logged")
+    if entry is None:
+        return
+    if (previous := entry).is_watching:
+        entry = previous.log.open(scope, scope["database"])
+        entry.transaction_id, entry.metadata = previous.transaction_id, previous.metadata
+    entry.unparsed = text
+
+
+def log_failure(scope: Mapping[str, Any], error: BaseException) -> None:
+    """Log that a request has failed, if it has an entry that is still pending."""
+    if (entry := scope.get("state", {}).get("logged")) is not None:
+        entry.end(error)

@@ -1,0 +1,73 @@
+"""Tests docs/operate/query-log.md with a server process."""
+
+import gzip
+import json
+import shutil
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+
+from kotoba_server.daemon.dev_cluster import LocalCluster, node_command
+from tests.documents import ROOT
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+DOCUMENT = ROOT / "docs/operate/query-log.md"
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    options = {"query_log_dir": tmp_path / "log", "partition_count": 1}
+    with LocalCluster(1, options=options) as cluster:
+        cluster.wait_ready()
+        yield cluster
+
+
+@pytest.mark.skipif(not shutil.which("logrotate"), reason="logrotate is not installed")
+def test_logrotate_and_a_shutdown_lose_no_line(cluster, tmp_path):
+    folder, rules, sent = tmp_path / "log", tmp_path / "rules", []
+    example = DOCUMENT.read_text().split("```text")[1].split("```")[0]
+    rules.write_text(example.replace("/var/log/kotoba", str(folder)))
+    rules.chmod(0o600)
+
+    def rotate():
+        for _ in range(5):
+            eventually(lambda: any(path.stat().st_size for path in folder.glob("*.jsonl")), 60)
+            subprocess.run(["logrotate", "-f", "-s", tmp_path / "state", rules], check=True)
+
+    with ThreadPoolExecutor() as pool, httpx.Client(base_url=cluster.urls[0]) as client:
+        rotating = pool.submit(rotate)
+        while not rotating.done():
+            sent.append(f"RETURN {len(sent)}")
+            client.post("/v1/cypher", json={"statement": sent[-1]}).raise_for_status()
+        rotating.result()
+    cluster.stop()
+    files = sorted(folder.iterdir(), reverse=True)
+    contents = b"".join(
+        gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
+        for path in files
+    )
+    assert len(files) == 6
+    assert [json.loads(line)["query"] for line in contents.splitlines()] == sent
+
+
+def test_an_unwritable_log_is_an_issue_until_it_is_repaired(cluster, tmp_path):
+    with httpx.Client(base_url=cluster.urls[0], timeout=60) as client:
+        moved = (tmp_path / "log").rename(tmp_path / "moved")
+        eventually(lambda: "query_log_failed" in client.get("/v1/issues").text, 60)
+        assert client.post("/v1/cypher", json={"statement": "RETURN 1"}).status_code == 503
+        assert client.get("/readyz").is_success
+        moved.rename(tmp_path / "log")
+        eventually(lambda: "query_log_failed" not in client.get("/v1/issues").text, 60)
+        assert client.post("/v1/cypher", json={"statement": "RETURN 1"}).is_success
+
+
+def test_a_server_does_not_start_without_its_log(tmp_path):
+    (tmp_path / "node1.jsonl").mkdir()
+    command = node_command({"data_dir": tmp_path / "data", "query_log_dir": tmp_path})
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert ended.returncode == 2
+    assert "--query-log-dir: cannot write" in ended.stderr
