@@ -10,6 +10,7 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
+from cluster_core.catalog.access.effective import effective
 from cluster_core.catalog.access.principals import Principals, key_principal
 from cluster_core.catalog.access.privilege_forms import Form, form_of_grant, forms_of
 from cluster_core.catalog.access.users import (
@@ -210,11 +211,16 @@ def _executor(name: str, privileges: Iterable[str], *, is_admin: bool) -> Row:
 
 
 def _of_principal(principal: Principal, database: str) -> Row:
-    held = (privilege for privilege in PRIVILEGES if principal.may(privilege, database))
+    held: list[str] = [privilege for privilege in PRIVILEGES if principal.may(privilege, database)]
+    if principal.may_match(database):
+        held.append("match")
     return _executor(principal.name, held, is_admin=principal.is_admin)
 
 
 def _of_role(role: UserRole, database: str) -> Row:
+    if role.rules:
+        privileges, policies = effective([role], DATABASE, is_admin=False)
+        return _of_principal(Principal(role.name, "", (), privileges, policies=policies), database)
     held = (grant.privilege for grant in role.grants if grant.database in (ALL_DATABASES, database))
     return _executor(role.name, held, is_admin=role.name == ADMIN)
 

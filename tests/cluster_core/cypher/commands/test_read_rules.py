@@ -168,6 +168,13 @@ async def test_rules_follow_a_role_that_is_copied_renamed_or_dropped(node):
     assert user(node).may("read", "neo4j")
 
 
+async def test_procedures_are_listed_as_executable_under_a_denial(node):
+    await run(node, "GRANT ROLE editor TO ada", f"DENY {SALARY} TO editor")
+    chosen = "YIELD * WHERE name IN ['db.labels', 'apoc.create.node']"
+    for listing in (f"EXECUTABLE BY ada {chosen}", f"{chosen} AND 'editor' IN rolesExecution"):
+        assert await rows_of(node, f"SHOW PROCEDURES {listing} RETURN name") == [["db.labels"]]
+
+
 async def test_a_refused_rule_changes_nothing(node):
     for statement, message in {
         f"DENY {SALARY} TO own, admin": "always has every privilege",
