@@ -34,6 +34,9 @@ auth:
   # A Secret with `password`, for the user neo4j, and `admin-key`. Default: a generated one.
   existingSecret: ""
 
+# Single sign-on: the text of --oidc-file. Give it with --set-file oidc=oidc.conf.
+oidc: ""
+
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. Default: a generated one.
   existingSecret: ""

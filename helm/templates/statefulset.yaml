@@ -30,7 +30,9 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      {{- /* The file is part of the pod, so a faulty change stops at the first server. */}}
+      {{- $oidc := empty .Values.oidc | ternary dict (dict "kotoba/oidc" .Values.oidc) }}
+      annotations: {{ merge $oidc (.Values.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "kotoba.pod" . | nindent 6 }}
       {{- with .Values.serviceAccountName }}
@@ -65,6 +67,11 @@ spec:
               - {key: ca.crt, path: ca.crt}
               - {key: tls.crt, path: tls.crt}
               - {key: tls.key, path: tls.key}
+        {{- if .Values.oidc }}
+        - name: oidc
+          downwardAPI:
+            items: [{path: oidc.conf, fieldRef: {fieldPath: "metadata.annotations['kotoba/oidc']"}}]
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -80,6 +87,9 @@ spec:
             - {name: data, mountPath: /data}
             - {name: auth, mountPath: /auth, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- if .Values.oidc }}
+            - {name: oidc, mountPath: /oidc, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -122,6 +132,9 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ include "kotoba.authSecret" . }}, key: password}}
             - {name: KOTOBA_AUTH, value: "neo4j/$(PASSWORD)"}
             - {name: KOTOBA_ADMIN_KEY_FILE, value: /auth/admin-key}
+            {{- if .Values.oidc }}
+            - {name: KOTOBA_OIDC_FILE, value: /oidc/oidc.conf}
+            {{- end }}
             # A folder of its own, because the server cannot make the volume's root private.
             - {name: KOTOBA_DATA_DIR, value: /data/store}
             - {name: KOTOBA_ADDRESS, value: "0.0.0.0:8080"}

@@ -44,6 +44,7 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
         "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "externalHost": "g.example"},
         "env": {"KOTOBA_HISTORY_RETENTION_MS": 604_800_000, "KOTOBA_LOG_FORMAT": "json"},
         "envSecret": "bucket",
+        "oidc": "# A comment\ndbms.security.oidc.corp.audience=\\\n  graph\n",
         "serviceAccountName": "default",
         "podAnnotations": {"a": "b"},
         "nodeSelector": {"disk": "ssd"},
@@ -79,6 +80,8 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
     assert container["imagePullPolicy"] == "Always"
     variables = {entry["name"]: entry.get("value") for entry in container["env"]}
     assert variables["KOTOBA_HISTORY_RETENTION_MS"] == "604800000"
+    assert variables["KOTOBA_OIDC_FILE"] == "/oidc/oidc.conf"
+    assert pod["metadata"]["annotations"] == {"a": "b", "kotoba/oidc": values["oidc"]}
     settings = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
     assert variables.keys() - settings == {"PASSWORD", "KOTOBA_URL", "KOTOBA_KEY_FILE"}
 
