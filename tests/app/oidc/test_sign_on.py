@@ -190,6 +190,21 @@ async def test_a_later_denial_applies_to_a_cached_token():
         assert (await server.http.get("/v1/indexes", headers=headers)).status_code == 403
 
 
+async def test_a_denial_holds_for_a_token_that_continues_a_transaction():
+    async with serving() as (server, provider):
+        await server.administer(
+            "CREATE ({salary: 1})", "CREATE ROLE temps", "DENY READ {salary} ON GRAPH * TO temps"
+        )
+        before, after = (provider.token(groups=["reader", group]) for group in ("staff", "temps"))
+        path, salaries = "/db/neo4j/query/v2/tx", "MATCH (n) RETURN n.salary"
+        assert await server.ask(after, salaries) == [[None]]
+        begun = (await server.post(before, path, statement=salaries)).json()
+        assert begun["data"]["values"] == [[1]]
+        path += f"/{begun['transaction']['id']}"
+        continued = (await server.post(after, path, statement=salaries)).json()
+        assert continued.keys() & {"errors", "data"} == {"errors"}
+
+
 async def test_a_token_is_not_the_native_user_of_its_name():
     async with serving(username_claim="name") as (server, provider):
         password = "eyJhbGciOiJSUzI1NiJ9.like.a-token"
