@@ -24,6 +24,8 @@ _PREFIX: Final = "dbms.security.oidc."
 _KEY: Final = re.compile(rf"{re.escape(_PREFIX)}([A-Za-z0-9_-]+)\.(.+)")
 _MAPPING: Final = "authorization.group_to_role_mapping"
 _URL: Final = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d+)?([/?][!-~]*)?", re.ASCII)
+_INVISIBLE: Final = re.compile("[\u00a0\u00ad\u200b\u202f\ufeff]")
+"""Text pasted from a web page has these. The group would never match, nor its denials apply."""
 _PAIR: Final = re.compile(
     r"""(?:"([^"]+)"|'([^']+)'|([^"'“”„‘’=;,\s][^"=;,]*?))\s*=([^;]*)[;\s]*"""
 )
@@ -59,6 +61,8 @@ def read_oidc_file(path: Path) -> list[ProviderSettings]:
                 )
             if not value:
                 raise ValueError("has no value")
+            if value[0] in "\"'" and value[-1] == value[0]:
+                raise ValueError("takes its value without quotes")
             if _PREFIX in value:
                 raise ValueError("runs into the next setting; remove its last backslash")
             providers.setdefault(parts[1], {})[parts[2]] = _READERS[parts[2]](value)
@@ -146,6 +150,8 @@ def _mapping(text: str) -> dict[str, set[str]]:
     for group, roles in _pairs(text):
         if "=" in roles:
             raise ValueError(f"lacks a semicolon, or the quotes of a group, in {group}={roles}")
+        if _INVISIBLE.search(group):
+            raise ValueError(f"has an invisible character in the group {group!a}")
         mapping.setdefault(group, set()).update(_words(roles))
     return mapping
 

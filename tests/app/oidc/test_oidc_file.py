@@ -67,6 +67,8 @@ def test_a_group_keeps_its_name_and_its_roles_add_up(saved, written, group):
         ("mapping=\\", "mapping=", "line 9 is neither key=value nor a comment"),
         ("=groups", "=", "groups has no value"),
         ("analyst;", "analyst", "lacks a semicolon"),
+        ("Data Science", "Data\xa0Science", "invisible character"),
+        ("Company login", '"Company login"', "without quotes"),
         ("dba", "dba,ops", "quotes"),
         ('"Data Science"', "“Data Science”", "quotes"),
         ("dba", r"CORP\team", "invalid escape"),
