@@ -48,7 +48,7 @@ MATCH (n:A {k: 30}) RETURN count(*)
 MATCH (n:A {rank: 31}) RETURN id(n)
 MATCH (n:A) WHERE n.s IN ['ab', 'b'] RETURN id(n)
 UNWIND range(0, 40) AS k MATCH (n:A {k: k}) RETURN k
-MATCH (n:A) WITH n ORDER BY n.rank DESC LIMIT 6 RETURN collect([n.rank])
+MATCH (n:A) WITH n ORDER BY n.rank DESC LIMIT 3 RETURN collect([n.rank])
 MATCH (n:A) WITH n ORDER BY n.rank LIMIT 9 RETURN collect([n.rank])
 MATCH (n:A) WHERE n.rank > 0 WITH n ORDER BY n.rank DESC LIMIT 3 RETURN collect(n.rank)
 MATCH ()-[r:R {i: 1}]->() RETURN id(r)

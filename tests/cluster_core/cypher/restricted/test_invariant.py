@@ -11,12 +11,13 @@ import pytest
 from cluster_core.columns.reads.restricted import RestrictedView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.coordinator.statements.reads import restricted_reader
+from cluster_core.coordinator.statements.reads import restricted_reader, snapshot_reader
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher import engine
 from cluster_core.cypher.procedures import census
 from cluster_core.cypher.runtime.expressions import evaluators
+from cluster_core.cypher.runtime.operators.expand import Connect
 from tests.cluster_core.cypher.restricted.pruned_copy import compare_aimed, compare_random
 from tests.cluster_core.cypher.test_differential import SEEDS, shorten_batches
 from tests.cluster_core.cypher.test_sharded_differential import CONFIG
@@ -30,11 +31,18 @@ from tests.simulation.schedules.steps import settle
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("patient_statements")]
 
 
+async def _too_many_neighbours(*_):
+    return None
+
+
 async def on_one_server(mode, patch, compare):
     patch.setattr(cache_access, "CACHED_COST_MIN", 0)
     patch.setattr(evaluators, "KERNEL_ROWS_MIN", 1)
+    patch.setattr(snapshot_reader, "PAGE_MAX", 3)  # so that an ordered scan stops early
     if mode == "evicting":
         shorten_batches(patch)
+    if compare is compare_aimed:  # look up pairs, as between hubs
+        patch.setattr(Connect, "_by_neighbours", _too_many_neighbours)
     storage = {"storage": NO_CACHE} if mode == "off" else {}
     async with single_node(ClusterConfig(partition_count=3, **storage)) as node:
         await compare(node)
