@@ -1,0 +1,25 @@
+"""Tests of the benchmarks of single sign-on, the query log and read privileges."""
+
+import pytest
+
+from benchmarks import access_cost, read_privileges
+
+
+def test_a_ratio_is_the_median_over_the_rounds():
+    costs = access_cost.report({"old": [0.002, 0.01, 0.005], "new": [0.001, 0.009, 0.004]})
+    assert list(costs)[-1] == "| new | 4.00 | 0.80 |"
+    times = read_privileges.report({"scan": [[0.01, 0.03], [0.02, 0.03], [0.04, 0.04]]})
+    assert list(times)[-1] == "| Scan | 20 | 30 | 1.50 |"
+
+
+@pytest.mark.full
+@pytest.mark.process
+def test_a_read_is_measured_in_each_set_up():
+    assert list(map(len, access_cost.measure(1).values())) == [1, 1, 1]
+
+
+@pytest.mark.full
+@pytest.mark.process
+def test_every_statement_is_measured_for_both_users():
+    times = read_privileges.measure(0.002, 1)
+    assert [len(pair) for (pair,) in times.values()] == [2] * len(read_privileges.MEASURED)
