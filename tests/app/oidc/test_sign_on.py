@@ -205,6 +205,20 @@ async def test_a_denial_holds_for_a_token_that_continues_a_transaction():
         assert continued.keys() & {"errors", "data"} == {"errors"}
 
 
+async def test_a_token_impersonates_while_its_role_may():
+    async with serving() as (server, provider):
+        await server.administer(
+            "CREATE USER bob SET PASSWORD 'long-password' CHANGE NOT REQUIRED",
+            "GRANT ROLE editor TO bob",
+            "CREATE ROLE service",
+            "GRANT IMPERSONATE (bob) ON DBMS TO service",
+        )
+        wire = await server.bolt.client(provider.token(groups="service"))
+        assert await wire.ask((BEGIN, {"imp_user": "bob"}), run("CREATE ()"), ALL) == [OK] * 3
+        await server.administer("DROP ROLE service")
+        assert await wire.ask((COMMIT,)) == ["ClientError.Security.Forbidden"]
+
+
 async def test_a_token_is_not_the_native_user_of_its_name():
     async with serving(username_claim="name") as (server, provider):
         password = "eyJhbGciOiJSUzI1NiJ9.like.a-token"
