@@ -64,7 +64,7 @@ class Principal:
     """Identifies a user as an owner. It survives renaming, and no later user of the name has it."""
     policies: Mapping[str, ReadPolicy | None] = field(default_factory=dict)
     """By database, like ``privileges``. Where it has a policy, it has only ``access``: every check
-    for ``read`` then refuses it, and only code that applies the policy asks :meth:`may_match`.
+    for ``read`` then refuses it, and only code that applies the policy asks for ``match``.
     """
     token: TokenRoles | None = None
     """Set for the user of an identity provider, who is unrelated to any native user of its name."""
@@ -91,10 +91,6 @@ class Principal:
     def policy_on(self, database: str) -> ReadPolicy | None:
         """Return None unless the principal may read only a part of ``database``."""
         return self.policies.get(database, self.policies.get(ALL_DATABASES))
-
-    def may_match(self, database: str) -> bool:
-        """Return True if the principal may read ``database``, wholly or under a policy."""
-        return self.may("match", database)
 
     def sees(self, database: str) -> bool:
         """Return True if the principal may learn that ``database`` exists, and how it fares."""

@@ -212,7 +212,7 @@ def _executor(name: str, privileges: Iterable[str], *, is_admin: bool) -> Row:
 
 def _of_principal(principal: Principal, database: str) -> Row:
     held: list[str] = [privilege for privilege in PRIVILEGES if principal.may(privilege, database)]
-    if principal.may_match(database):
+    if principal.may("match", database):
         held.append("match")
     return _executor(principal.name, held, is_admin=principal.is_admin)
 

@@ -136,16 +136,16 @@ async def test_grants_that_add_up_to_everything_restrict_nothing(node):
     )
     ada = user(node)
     assert (ada.may("write", "shop"), ada.policy_on("shop")) == (True, None)
-    assert (ada.may("read", "other"), ada.may_match("other")) == (False, True)
+    assert (ada.may("read", "other"), ada.may("match", "other")) == (False, True)
 
 
 async def test_a_policy_needs_a_grant_access_and_a_changed_password(node):
     await run(node, f"DENY {SALARY} TO own")
-    assert not user(node).may_match("neo4j")
+    assert not user(node).may("match", "neo4j")
     await run(node, "GRANT TRAVERSE ON GRAPH * TO own")
-    assert (user(node).may_match("neo4j"), user(node).may_match("shop")) == (True, False)
+    assert (user(node).may("match", "neo4j"), user(node).may("match", "shop")) == (True, False)
     await run(node, "ALTER USER ada SET PASSWORD CHANGE REQUIRED")
-    assert not user(node).may_match("neo4j")
+    assert not user(node).may("match", "neo4j")
 
 
 async def test_rules_follow_a_role_that_is_copied_renamed_or_dropped(node):
