@@ -124,8 +124,8 @@ class RestrictedReader(SnapshotReader):
     ) -> list[Digest | None]:
         digests, visible = await super().owner_digests(index, columns, known), set[Digest]()
         for chunk in in_chunks(dict.fromkeys(filter(None, digests)), RECORDS_AT_A_TIME):
-            owners = filter(None, await self.entities(VERTEX, chunk, chunk))
-            visible.update(owner.digest for owner in owners if _has_key(owner, index))
+            owners = await self.entities(VERTEX, chunk, chunk)
+            visible.update(owner.digest for owner in owners if owner and _has_key(owner, index))
         return [digest if digest in visible else None for digest in digests]
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
