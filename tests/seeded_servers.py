@@ -12,7 +12,6 @@ from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from itertools import count
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -47,9 +46,10 @@ def _seeded(user: str) -> Iterator[None]:
     user = _TOPIC_FOLDER.sub("", user)
     _users.append(user)
     numbers = count()
-    module = SimpleNamespace(Random=lambda: _SeededNonces(f"{SEED} {user} {next(numbers)}"))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(lifecycle, "random_module", module)
+        patch.setattr(
+            lifecycle, "ServerRandom", lambda: _SeededNonces(f"{SEED} {user} {next(numbers)}")
+        )
         yield
 
 

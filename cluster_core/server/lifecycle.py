@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random as random_module
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -38,6 +37,7 @@ from cluster_core.common.reports.deployment import Setting
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
+from cluster_core.common.security.randomness import ServerRandom
 from cluster_core.common.types import NodeId, NodeName, Timestamp, name_of
 from cluster_core.common.versioning.data_format import format_of, raise_format
 from cluster_core.common.wire import UNREADABLE
@@ -142,7 +142,7 @@ class Lifecycle:
         )
         self._repair = StoreRepair(node_id, self._store.volume, self._transport, self._peers)
         self._repairing: asyncio.Task[None] | None = None
-        self._random: Random = random or random_module.Random()
+        self._random: Random = random or ServerRandom()
         self._targets = Targets(config.backup.targets, open_target or open_store)
         self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
         self._http_get = http_get
