@@ -93,6 +93,10 @@ class RestrictedView(LayeredView):
             found &= self._have_ends(numbers)
         return found
 
+    def hides_some(self, table: Table, labels: Sequence[str]) -> bool:
+        hidden = super().kinds_with(table, labels) & ~self._shown(table)
+        return self._may_lack_ends(table) or bool(hidden.any())
+
     def _may_lack_ends(self, table: Table) -> bool:
         return table is self.edges and self._hides_vertices
 

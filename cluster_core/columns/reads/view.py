@@ -169,6 +169,10 @@ class GraphView:
         """Return True if :attr:`snapshot` may differ in these properties, or with None in any."""
         return any(self.own_elements(table, numbers))
 
+    def hides_some(self, table: Table, labels: Sequence[str]) -> bool:
+        """Return True if a policy may hide an entity that has all ``labels``."""
+        return False
+
     async def without_hidden(
         self, lists: Adjacency, kind: int | None, outward: bool
     ) -> Adjacency | None:

@@ -299,7 +299,9 @@ class CachedScan(BatchStage):
                 parts = [index.base.numbers, index.tail.numbers]
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
-                if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
+                # The order of rows shows this choice, so hidden elements must not decide it.
+                is_narrow = _RANGE_SHARE * count <= sum(len(it.keys) for it in parts)
+                if is_narrow or (view.policy and view.hides_some(self.table, self.spec.labels)):
                     self.count_lookup(name)
                     return self.listed(view.lookup(self.table, parts, low, high, self.sizes))
         return None

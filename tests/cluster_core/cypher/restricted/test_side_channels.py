@@ -1,6 +1,7 @@
 """A restricted user learns no hidden data from plans, counters, searches, hashes or procedures."""
 
 import inspect
+import math
 
 import pytest
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
@@ -58,6 +60,52 @@ async def test_a_search_drops_hits_before_its_limit(node):
     )
     assert (await node.execute_cypher(search)).rows == [[None], [None]]
     assert [type(row[0]) for row in (await restricted(node, search)).rows] == [int, int]
+
+
+async def test_a_vector_search_neither_finds_nor_filters_by_hidden_data(node):
+    for statement in (
+        "MATCH (p:Person) SET p.v = [1.0, coalesce(p.id, 0) / 10.0]",
+        "CREATE VECTOR INDEX near FOR (p:Person) ON p.v WITH [p.bio]",
+        "CALL db.awaitIndexes()",
+    ):
+        await node.execute_cypher(statement)
+    for where, visible in ("", [[1, None], [2, None]]), ("WHERE p.bio = 'sea'", []):
+        text = f"""MATCH (p:Person) SEARCH p IN (VECTOR INDEX near FOR [1, 0] {where} LIMIT 2)
+        RETURN p.id, p.salary"""
+        assert (await node.execute_cypher(text)).rows == [[None, None]] * 2
+        assert (await restricted(node, text)).rows == visible
+
+
+@pytest.mark.usefixtures("patient_statements")
+@pytest.mark.parametrize("cached_cost_min", [0, math.inf], ids=["cache", "store"])
+async def test_every_part_of_a_streamed_result_has_the_policy(node, cached_cost_min, monkeypatch):
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", cached_cost_min)
+    text = "MATCH (p:Person) UNWIND range(1, 400) AS i RETURN p, p.salary"
+    parts = [await node.execute_cypher(text, stream=True, client=client_of(POLICY))]
+    while parts[-1].rest is not None:
+        parts.append(await parts[-1].rest.next())
+    rows = [row for part in parts for row in part.rows]
+    assert len(parts) > 1
+    assert len(rows) == 33 * 400
+    assert not any(salary or "salary" in person.record.properties for person, salary in rows)
+    assert {part.scanned for part in parts} == {0}
+
+
+@pytest.mark.usefixtures("patient_statements")
+async def test_the_order_of_rows_does_not_depend_on_a_hidden_value(node, monkeypatch):
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    for statement in (
+        "UNWIND range(1, 8) + range(901, 990) AS price CREATE (:Deal {price: price})",
+        "UNWIND range(1, 20) AS i CREATE (:Deal:Secret {price: 500})",
+        "CREATE INDEX FOR (d:Deal) ON (d.price)",
+        "CALL db.awaitIndexes()",
+    ):
+        await node.execute_cypher(statement)
+    node.node.default.statements.columns._discard()  # so that all of it is in the next base
+    text = "MATCH (d:Deal) WHERE d.price <= %d RETURN d.price"
+    below, above = [(await restricted(node, text % guess)).rows for guess in (499, 500)]
+    assert len(below) == 8
+    assert below == above
 
 
 async def test_a_plan_does_not_depend_on_a_hidden_value(node):
