@@ -27,6 +27,7 @@ PREREQUISITES: Final = {
     "java": "Debian's default-jdk-headless and libjakarta-annotation-api-java",
     "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",
+    "logrotate": "logrotate",
     "maven": "Maven, and a JDK 21 or newer",
     "prometheus": "Prometheus, with promtool",
     "python3.14": "Python 3.14, as python3.14 on the PATH",

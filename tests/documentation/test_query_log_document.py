@@ -2,7 +2,6 @@
 
 import gzip
 import json
-import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,6 +10,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, node_command
 from tests.documents import ROOT
+from tests.prerequisites import require
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -26,8 +26,8 @@ def cluster(tmp_path):
         yield cluster
 
 
-@pytest.mark.skipif(not shutil.which("logrotate"), reason="logrotate is not installed")
 def test_logrotate_and_a_shutdown_lose_no_line(cluster, tmp_path):
+    require("logrotate")
     folder, rules, sent = tmp_path / "log", tmp_path / "rules", []
     example = DOCUMENT.read_text().split("```text")[1].split("```")[0]
     rules.write_text(example.replace("/var/log/kotoba", str(folder)))
