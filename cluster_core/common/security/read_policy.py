@@ -115,7 +115,9 @@ class ElementPolicy:
         return self._for_matches(self._traverse, searched)
 
     def shows_key_of_matches(self, searched: Collection[str], key: str) -> bool | None:
-        return self._for_matches(self._read.get(key, self._read[None]), searched)
+        """Answer for the visible matches, which have no label on which traversal is denied."""
+        granted, denied = self._read.get(key, self._read[None])
+        return self._for_matches(_Scope(granted, denied - self._traverse.denied), searched)
 
     def _for_matches(self, scope: _Scope, searched: Collection[str]) -> bool | None:
         if self._has_one_name and searched:
