@@ -87,9 +87,17 @@ class RestrictedReader(SnapshotReader):
             return
         holds, relaxed = compile_where(where), None if pushed == _TRUE else pushed
         async for page in super().pages(search._replace(where=relaxed), first, order):
-            yield [
-                found for found in await self._visible(page) if found and holds(found.properties)
-            ]
+            visible = await self._visible(page)
+            matches = [found for found in visible if found and holds(found.properties)]
+            await self._charge(len(matches))
+            yield matches
+
+    async def _charge(self, entries: int) -> None:
+        """Count visible entries toward the scan limit. Raises TooLarge."""
+        gather = await self._reading()
+        gather.shown += entries
+        if gather.shown > self._limits.query_scanned_max:
+            self._require_whole(gather, "scanned")
 
     def _shows_key(self, search: Search, key: str) -> bool | None:
         return self.policy.of(search.of).shows_key_of_matches(search.labels, key)
@@ -202,6 +210,7 @@ class RestrictedReader(SnapshotReader):
             )
             hops = zip(has_type, nears, links.fars, strict=True)
             kept = [is_shown and hidden.isdisjoint(ends) for is_shown, *ends in hops]
+            await self._charge(sum(kept))
             flags = iter(kept)
             yield links._replace(
                 counts=[sum(islice(flags, count)) for count in links.counts],

@@ -92,6 +92,8 @@ class _StatementGather(ScatterGather):
 
     scanned_earlier = 0
     """The entries scanned under earlier budgets."""
+    shown = 0
+    """Under a read policy, the visible entries. Only those count toward the scan limit."""
 
     def extend(self, deadline: float) -> None:
         self._deadline = deadline
@@ -105,6 +107,21 @@ class _StatementGather(ScatterGather):
             except ReadAgain:
                 if not self.is_lasting:  # else ask again: the resolved intent will be skipped
                     raise
+
+
+class _RestrictedGather(_StatementGather):
+    """Scatter-gather under a read policy. Each task has the whole scan budget.
+
+    If hidden entries were charged, a statement could spend all but one entry of the budget, look up
+    a guess in an index, and learn from its failure that the guess is right.
+    """
+
+    async def ask(
+        self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
+    ) -> R:
+        result = await super().ask(node, task, kind, bytes_left, scanned_max)
+        self.scanned_earlier, self.scanned = self.scanned_earlier + self.scanned, 0
+        return result
 
 
 class _SpeculativeGather(_StatementGather):
@@ -232,7 +249,7 @@ class SnapshotReader:
         if (gather := self._gather) is not None and not gather.exhausted:
             gather.extend(deadline)
             gather.scanned_earlier += gather.scanned
-            gather.scanned = 0
+            gather.scanned = gather.shown = 0
 
     @property
     def timestamp(self) -> Timestamp:
@@ -324,7 +341,8 @@ class SnapshotReader:
                         continue
                     if not self.is_lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
-            make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
+            make = _StatementGather if self.policy is None else _RestrictedGather
+            make = _SpeculativeGather if self.snapshot.is_speculative else make
             gather = make(self._reads, self.snapshot.point, limits, self.deadline)
             gather.is_lasting, gather.memory = self.is_lasting, self._memory
             self._gather = self._gather or gather

@@ -21,10 +21,10 @@ from cluster_core.cypher import engine
 from cluster_core.cypher.procedures.registry import GRAPH_FUNCTIONS, PROCEDURES
 from cluster_core.cypher.procedures.restricted import OPEN_TO_RESTRICTED
 from cluster_core.cypher.procedures.signatures import Procedure
-from cluster_core.errors import Forbidden, RequestError, Terminated
+from cluster_core.errors import Forbidden, RequestError, Terminated, TooLarge
 from cluster_core.graph.model import masking
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
-from tests.cluster_core.cypher.town import steps_of
+from tests.cluster_core.cypher.town import NO_CACHE, steps_of
 from tests.cluster_core.single_node import single_node
 
 POLICY = denying(
@@ -177,6 +177,21 @@ async def test_each_mutant_opens_its_channel(node, check, mutation, monkeypatch)
     monkeypatch.setattr(*mutation)
     with pytest.raises((AssertionError, RequestError)):
         await check(node)
+
+
+async def test_hidden_entries_do_not_add_up_toward_the_scan_limit():
+    limits, text = LimitConfig(query_scanned_max=200), "MATCH (p:Person {id: %d}) RETURN p.id"
+    config = ClusterConfig(partition_count=1, limits=limits, storage=NO_CACHE)
+    async with single_node(config) as node:
+        await node.execute_cypher(
+            "UNWIND range(1, 30) AS i CREATE (:Person {id: 1}), (:Person:Secret {id: 2})"
+        )
+        visible, hidden = (" UNION ALL ".join([text % guess] * 8) for guess in (1, 2))
+        assert (await restricted(node, hidden)).rows == []
+        with pytest.raises(TooLarge):
+            await node.execute_cypher(hidden)
+        with pytest.raises(TooLarge):
+            await restricted(node, visible)
 
 
 async def test_an_explicit_transaction_has_the_policy(node):
