@@ -82,6 +82,7 @@ export class Connection {
   /** The newest timestamp seen so far. It is sent with every request. */
   session: string;
   readonly #databasePath: string | undefined;
+  readonly #token: CredentialOptions["token"];
   readonly #fetch: typeof fetch;
   readonly #onRetry: (reason: KotobaError) => void;
 
@@ -93,6 +94,7 @@ export class Connection {
     this.database = options.database;
     this.#databasePath = this.database === undefined ? undefined : databasePath(this.database);
     this.credentials = credentialsOf(options);
+    this.#token = options.token;
     this.session = options.session ?? "";
     this.#fetch = options.fetch ?? globalThis.fetch.bind(globalThis);
     this.#onRetry = options.onRetry ?? (() => {});
@@ -143,6 +145,7 @@ export class Connection {
   /** Chooses the next server, first verifying that an advertised one belongs to this cluster. */
   async next(attempts: Attempts, signal?: AbortSignal): Promise<Place> {
     for (;;) {
+      if (this.#token) this.credentials = { key: await this.#token() };
       const place = attempts.next(performance.now());
       try {
         if (!this.cluster.knows(place.url)) await this.#recognise(place.url, signal);
@@ -152,6 +155,12 @@ export class Connection {
         await this.pause(attempts, { error: unreachable(place.url, cause) }, signal);
       }
     }
+  }
+
+  /** Returns true if the `token` option now gives another token than the one that was `sent`. */
+  async isRenewed(sent: Credentials | undefined): Promise<boolean> {
+    if (!this.#token || !sent || !("key" in sent)) return false;
+    return (await this.#token()) !== sent.key;
   }
 
   async #recognise(url: string, signal?: AbortSignal): Promise<void> {

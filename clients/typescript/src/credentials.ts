@@ -1,4 +1,4 @@
-/** Credentials: an API key, or a user's name and password. */
+/** Credentials: an API key, a token, or a user's name and password. */
 
 export interface CredentialOptions {
   /** Sent to the given addresses and to the servers they advertise. */
@@ -6,6 +6,11 @@ export interface CredentialOptions {
   /** With `password`, an alternative to `apiKey`. Both are sent to the same servers. */
   readonly user?: string | undefined;
   readonly password?: string | undefined;
+  /**
+   * Returns the current token of an identity provider, as an alternative to the other options. It
+   * is called before each request, so it should cache the token and renew it before it expires.
+   */
+  readonly token?: (() => string | Promise<string>) | undefined;
 }
 
 /** As JSON, this is the first message of a WebSocket. */
@@ -14,7 +19,9 @@ export type Credentials =
 
 /** Throws a `TypeError` if the options contradict each other. */
 export function credentialsOf(options: CredentialOptions): Credentials | undefined {
-  const { apiKey, user, password } = options;
+  const { apiKey, user, password, token } = options;
+  if (token && (apiKey ?? user ?? password) !== undefined)
+    throw new TypeError("give token without apiKey, user and password");
   if (user === undefined && password === undefined)
     return apiKey === undefined ? undefined : { key: apiKey };
   if (user === undefined || password === undefined)

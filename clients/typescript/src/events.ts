@@ -24,9 +24,10 @@ const SILENCE_MS = 10_000;
  */
 const WAITING_MAX = 10_000;
 
-/** WebSocket close codes: normal closure, and slow consumer. */
+/** WebSocket close codes: normal closure, slow consumer, and refused credentials. */
 const NORMAL = 1000;
 const SLOW = 1013;
+const UNAUTHORIZED = 4401;
 
 /** The subset of the browser WebSocket API that is used. The `ws` package also satisfies it. */
 export type WebSocketClass = new (url: string) => WebSocketLike;
@@ -59,13 +60,16 @@ export async function* follow(
       ...parameters,
       since: feed.since,
     });
-    const stream = new Stream(webSocket, place, connection.credentials);
+    const { credentials } = connection;
+    const stream = new Stream(webSocket, place, credentials);
+    let wasAdmitted = false;
     const stop = (): void => stream.close();
     signal?.addEventListener("abort", stop);
     try {
       feed.begin();
       for (let texts = await stream.take(); texts.length; texts = await stream.take()) {
         for (const text of texts) yield* feed.receive(fromJson(text) as EventMessage);
+        wasAdmitted = true;
         attempts.succeeded(performance.now() + timeoutMs);
       }
     } finally {
@@ -73,6 +77,9 @@ export async function* follow(
       stream.close();
     }
     signal?.throwIfAborted();
+    // A server closes the stream when its token expires.
+    const hasExpired = wasAdmitted && stream.ending.code === UNAUTHORIZED;
+    if (hasExpired && (await connection.isRenewed(credentials))) continue;
     if (stream.ending.code !== SLOW) {
       await connection.pause(attempts, { error: errorOfEnding(url, stream.ending) }, signal);
     }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Client, type EventMessage, HistoryCollected } from "kotoba-client";
+import { Client, type EventMessage, HistoryCollected, Unauthorized } from "kotoba-client";
 import { cluster, refused } from "./cluster.js";
 
 type Line = string | { readonly closed: number };
@@ -94,6 +94,14 @@ test("a password is the first message of every connection, and no part of the UR
   await take(client.events(), "2");
   assert.deepEqual(sent, Array(2).fill('{"user":"ada","password":"secret"}'));
   assert.doesNotMatch(urls.join(), /secret/);
+});
+
+test("a stream resumes with a renewed token, and ends without one", async () => {
+  const { urls, sent, ...options } = webSockets(["1", { closed: 4401 }], ["2", { closed: 4401 }]);
+  const client = new Client("a:1", { ...options, token: () => (sent.length ? "new" : "old") });
+  await assert.rejects(take(client.events(), ""), Unauthorized);
+  assert.deepEqual(sent, ['{"key":"old"}', '{"key":"new"}']);
+  assert.equal(urls[1]?.searchParams.get("since"), "1");
 });
 
 test("events are those of the client's database", async () => {

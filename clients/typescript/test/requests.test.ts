@@ -79,6 +79,16 @@ test("a redirect is followed with the API key, and the leader remembered", async
   assert.ok(asked.every(({ parameters }) => parameters.get("forward") === "false"));
 });
 
+test("each attempt carries the current token", async () => {
+  let current = "old";
+  const { fetch, asked } = cluster(problem(307, "not_leader", LEADER), DONE);
+  const onRetry = () => (current = "new");
+  const client = new Client(NODES.slice(0, 2), { fetch, onRetry, token: async () => current });
+  await client.updateNode(ALICE, { age: 31 });
+  const sent = asked.map(({ headers }) => headers.get("Authorization"));
+  assert.deepEqual(sent, ["Bearer old", "Bearer new"]);
+});
+
 function basic(pair: string): string {
   return `Basic ${Buffer.from(pair, "utf8").toString("base64")}`;
 }
@@ -110,6 +120,7 @@ test("unusable credentials are refused without being shown", () => {
   for (const options of [
     { user: "ada" },
     { password: "secret" },
+    { apiKey: "secret", token: () => "secret" },
     { user: "ada", password: "secret", apiKey: "key" },
     { user: "ada:secret", password: "" },
   ])
