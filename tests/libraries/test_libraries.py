@@ -5,7 +5,6 @@ libraries need different drivers, so each file in ``requirements/`` has an envir
 ``.venv/libraries/``, which is installed on first use. The programs in ``javascript/`` share one.
 """
 
-import fcntl
 import json
 import os
 import re
@@ -13,7 +12,6 @@ import shutil
 import subprocess
 import sys
 import venv
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,6 +19,7 @@ from neo4j import GraphDatabase
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
+from tests.libraries.packages import NODE_BIN, exclusively, node_modules
 
 pytestmark = [pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -39,22 +38,12 @@ LIBRARIES = {
 }
 """For each package, its program and its requirements."""
 JAVASCRIPT_LIBRARIES = {"@langchain/community": "recipe_chat.js", "@neo4j/graphql": "menu_api.js"}
-NODE_BIN = ROOT / ".venv/clients/bin"
 
 OFFLINE = {
     "AWS_EC2_METADATA_DISABLED": "true",
     "GRAPHITI_TELEMETRY_ENABLED": "false",
     "HF_HUB_OFFLINE": "1",
 }
-
-
-@contextmanager
-def exclusively(folder):
-    """Keep other xdist workers from installing into ``folder``."""
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with folder.with_name(f"{folder.name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
 
 
 def interpreter_with(requirements):
@@ -69,20 +58,6 @@ def interpreter_with(requirements):
             subprocess.run([*pip, "--no-deps", "--no-compile", "-r", pins], check=True)
             installed.write_text(pins.read_text())
     return folder / "bin/python"
-
-
-def node_modules():
-    """Return the folder of the packages in ``javascript/package-lock.json``."""
-    folder = ROOT / ".venv/libraries/javascript"
-    pins, installed = HERE / "javascript/package-lock.json", folder / "installed.json"
-    with exclusively(folder):
-        if not installed.exists() or installed.read_text() != pins.read_text():
-            shutil.copytree(pins.parent, folder, dirs_exist_ok=True)
-            npm = [NODE_BIN / "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"]
-            path = f"{NODE_BIN}{os.pathsep}{os.environ['PATH']}"
-            subprocess.run(npm, cwd=folder, env={**os.environ, "PATH": path}, check=True)
-            installed.write_text(pins.read_text())
-    return folder / "node_modules"
 
 
 @pytest.fixture(scope="module")
@@ -126,7 +101,7 @@ def run_library(package, url, folder):
         run_program([interpreter_with(requirements), HERE / "programs" / program], url, folder)
     else:
         shutil.copytree(HERE / "javascript", folder, dirs_exist_ok=True)
-        (folder / "node_modules").symlink_to(node_modules())
+        (folder / "node_modules").symlink_to(node_modules(HERE / "javascript", "javascript"))
         run_program([NODE_BIN / "node", JAVASCRIPT_LIBRARIES[package]], url, folder)
 
 

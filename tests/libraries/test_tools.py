@@ -1,39 +1,30 @@
 """Runs Neo4j Browser and cypher-shell, as docs/use/drivers.md says to connect them.
 
 Each runs against one plain server and against three servers with TLS, as a user with a password.
-Browser would contact its maker and its default Bolt address. Chromium therefore resolves only the
-addresses of the servers of this test, and the page's policy allows no others.
 """
 
-import base64
-import hashlib
 import os
 import re
-import ssl
-import subprocess
-import threading
-import zipfile
-from contextlib import contextmanager
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from neo4j import GraphDatabase
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
-from tests.dashboard.visit import BROWSER, OPTIONS, PATIENCE_MS, expect
+from tests.dashboard.visit import expect
 from tests.documents import ROOT
-from tests.prerequisites import require
+from tests.libraries.neo4j_tools import (
+    JVM_OPTIONS,
+    POM,
+    download_jars,
+    neo4j_browser,
+    run,
+    submit,
+    url_of,
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
-POM = Path(__file__).parent / "tools/pom.xml"
-CLASS_PATH_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
-JVM_OPTIONS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 KEY = "k" * 64
 USER, PASSWORD = "ada", "correct horse"
 WITHIN_S = 180.0
@@ -49,21 +40,9 @@ SETUP = (
 )
 
 
-def run(*command, **options):
-    done = subprocess.run(
-        command, capture_output=True, text=True, check=False, timeout=600, **options
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
 @pytest.fixture(scope="module")
 def jars(tmp_path_factory):
-    require("maven", "mvn", "java")
-    listing = tmp_path_factory.mktemp("maven") / "classpath"
-    maven = ("mvn", "--quiet", "--batch-mode", f"-Dmdep.outputFile={listing}", CLASS_PATH_GOAL)
-    run(*maven, cwd=POM.parent, env=os.environ | {"JDK_JAVA_OPTIONS": " ".join(JVM_OPTIONS)})
-    return listing.read_text().split(os.pathsep)
+    return download_jars(tmp_path_factory.mktemp("maven"))
 
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["one-server", "three-with-tls"])
@@ -85,10 +64,6 @@ def cluster(request, tmp_path_factory):
                 driver.execute_query(statement)
         servers.wait_settled(WITHIN_S)
         yield servers
-
-
-def url_of(cluster):
-    return f"neo4j{'+s' if cluster.tls else ''}://{cluster.nodes['node1'].bolt_address}"
 
 
 def test_the_manual_names_the_tested_versions():
@@ -131,79 +106,11 @@ def test_cypher_shell_runs_a_script(jars, cluster, tmp_path):
 # Neo4j Browser.
 
 
-class ConfinedFiles(SimpleHTTPRequestHandler):
-    """Serves a page that may connect only to its own server and to ``server.bolt_addresses``."""
-
-    def end_headers(self):
-        schemes = ("ws", "wss", "http", "https")
-        bolt = " ".join(f"{it}://{at}" for at in self.server.bolt_addresses for it in schemes)
-        policy = f"default-src 'self' 'unsafe-inline' 'unsafe-eval' data: blob: {bolt}"
-        self.send_header("Content-Security-Policy", policy)
-        super().end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
-@contextmanager
-def served(folder, cluster):
-    """Yield the page's URL. Browser offers encrypted Bolt only on a page that came over HTTPS."""
-    with ThreadingHTTPServer((HOST, 0), partial(ConfinedFiles, directory=folder)) as server:
-        server.bolt_addresses = [node.bolt_address for node in cluster.nodes.values()]
-        if cluster.tls:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(
-                *(cluster.folder / f"certs/node1.{it}" for it in ("crt", "key"))
-            )
-            server.socket = context.wrap_socket(server.socket, server_side=True)
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        try:
-            yield f"http{'s' if cluster.tls else ''}://{HOST}:{server.server_port}"
-        finally:
-            server.shutdown()
-            thread.join()
-
-
-def public_key_hash(certificate):
-    key = x509.load_pem_x509_certificate(certificate.read_bytes()).public_key()
-    digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
-    return base64.b64encode(digest.digest()).decode()
-
-
-def chromium_options(cluster, page_url):
-    own = [page_url.partition("://")[2], *(node.bolt_address for node in cluster.nodes.values())]
-    rules = ", ".join([*(f"MAP {address} {address}" for address in own), "MAP * ~NOTFOUND"])
-    trusted = ",".join(map(public_key_hash, cluster.folder.glob("certs/node*.crt")))
-    return [
-        *(*OPTIONS, "--no-proxy-server", f"--host-resolver-rules={rules}"),
-        f"--ignore-certificate-errors-spki-list={trusted}",
-    ]
-
-
 @pytest.fixture
 def page(jars, cluster, tmp_path):
-    """A signed-in page. It must raise no error. Its last state is saved as ``last.png``."""
-    require("chromium")
-    from playwright import sync_api
-
-    sync_api.expect.set_options(timeout=PATIENCE_MS)
-    with zipfile.ZipFile(next(jar for jar in jars if "neo4j-browser" in jar)) as archive:
-        archive.extractall(tmp_path / "site")
-    errors = []
-    with served(tmp_path / "site", cluster) as url, sync_api.sync_playwright() as playwright:
-        options = chromium_options(cluster, url)
-        with playwright.chromium.launch(executable_path=BROWSER, args=options) as chromium:
-            page = chromium.new_page(viewport={"width": 1440, "height": 1200})
-            page.set_default_timeout(PATIENCE_MS)
-            page.on("pageerror", lambda error: errors.append(error.stack))
-            page.goto(f"{url}/browser/?dbms={url_of(cluster).replace('+', '%2B')}")
-            try:
-                sign_in(page, cluster)
-                yield page
-            finally:
-                page.screenshot(path=tmp_path / "last.png")
-    assert errors == []
+    with neo4j_browser(jars, cluster, tmp_path) as opened:
+        sign_in(opened, cluster)
+        yield opened
 
 
 def sign_in(page, cluster):
@@ -212,16 +119,6 @@ def sign_in(page, cluster):
     page.get_by_test_id("password").fill(PASSWORD)
     page.get_by_test_id("connect").click()
     expect(page.get_by_test_id("stream")).to_contain_text(f"You are connected as user {USER}")
-
-
-def submit(page, command):
-    """Run a command, and return its frame."""
-    page.get_by_test_id("activeEditor").get_by_role("code").click()
-    page.keyboard.insert_text(command)
-    page.get_by_test_id("editor-Run").click()
-    frame = page.get_by_test_id("frame").first
-    expect(frame.get_by_test_id("frameCommand")).to_contain_text(command)
-    return frame
 
 
 def test_neo4j_browser_explores_a_graph(page):
