@@ -27,6 +27,7 @@ export interface Seen {
 
 /** The latest changes, newest first. */
 export const latest = signal<readonly Seen[]>([]);
+export const isFeedForbidden = signal(false);
 export const isPaused = signal(false);
 /** Incremented every second, so that components that read {@link rateOf} re-render. */
 export const beat = signal(0);
@@ -93,7 +94,8 @@ export async function watchChanges(): Promise<void> {
     try {
       for await (const event of client.events({ include: "entity" })) receive(event);
     } catch (error) {
-      if (error instanceof Forbidden || isRefusal(error)) return;
+      isFeedForbidden.value = error instanceof Forbidden;
+      if (isFeedForbidden.value || isRefusal(error)) return;
       if (!(error instanceof KotobaError)) throw error;
       if (!(error instanceof HistoryCollected))
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));

@@ -7,12 +7,22 @@ import { EdgeSymbol, NodeSymbol } from "../graph/looks.js";
 import { nameOf, isEdge, shortCid } from "../graph/names.js";
 import { PauseIcon, PlayIcon } from "../icons.js";
 import { rounded, Time } from "../parts.js";
-import { beat, isPaused, latest, rateNow, rateOf, type Seen, SECONDS } from "./changes.js";
+import {
+  beat,
+  isFeedForbidden,
+  isPaused,
+  latest,
+  rateNow,
+  rateOf,
+  type Seen,
+  SECONDS,
+} from "./changes.js";
 import { Chart, type Mark } from "./chart.js";
 import { EVERY_S, isLatencyForbidden, latencies, latency } from "./latency.js";
 import { Running } from "./running.js";
 
 const MARKS_MAX = 8;
+const NO_FEED = "Changes are shown only to users who may read the whole graph.";
 
 export function ActivityPage() {
   return (
@@ -32,14 +42,18 @@ function Charts() {
     <div class="charts">
       <section>
         <h2>
-          Changes per second <span>{rounded(rateNow())} now</span>
+          Changes per second {!isFeedForbidden.value && <span>{rounded(rateNow())} now</span>}
         </h2>
-        <Chart
-          values={rateOf()}
-          stepS={1}
-          label="Changes per second over five minutes"
-          marks={marks()}
-        />
+        {isFeedForbidden.value ? (
+          <p class="quiet">{NO_FEED}</p>
+        ) : (
+          <Chart
+            values={rateOf()}
+            stepS={1}
+            label="Changes per second over five minutes"
+            marks={marks()}
+          />
+        )}
       </section>
       <section>
         <h2>
@@ -81,7 +95,11 @@ function Latest() {
           {isPaused.value ? <PlayIcon /> : <PauseIcon />} {isPaused.value ? "Resume" : "Pause"}
         </button>
       </h2>
-      {latest.value.length === 0 && <p class="quiet">Every write shows here as it happens.</p>}
+      {latest.value.length === 0 && (
+        <p class="quiet">
+          {isFeedForbidden.value ? NO_FEED : "Every write shows here as it happens."}
+        </p>
+      )}
       <ol>
         {latest.value.map((seen) => (
           <li key={`${seen.change.cid}${seen.change.timestamp}`}>

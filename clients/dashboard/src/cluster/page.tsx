@@ -2,7 +2,7 @@
 
 import { signal, useSignal } from "@preact/signals";
 import type { ListedMember, Partition } from "kotoba-client";
-import { beat, rateNow, rateOf } from "../activity/changes.js";
+import { beat, isFeedForbidden, rateNow, rateOf } from "../activity/changes.js";
 import { Sparkline } from "../activity/chart.js";
 import { client, pageDatabase } from "../client.js";
 import { Command, number, Time } from "../parts.js";
@@ -164,6 +164,7 @@ function entriesText(entries: number | null): string {
 }
 
 function RatesCard({ members }: { members: readonly ListedMember[] }) {
+  if (isFeedForbidden.value) return null;
   beat.value;
   const most = Math.max(1, ...members.flatMap(({ node_id }) => rateOf(node_id)));
   return (

@@ -2,9 +2,16 @@
 
 import { batch, computed, signal } from "@preact/signals";
 import type { Change, Index } from "kotoba-client";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
 import { introduce } from "./looks.js";
 import { inferCaption } from "./names.js";
+import {
+  type Census,
+  type CountRows,
+  jsonOrCypher,
+  visibleCounts,
+  visibleSample,
+} from "./restricted.js";
 
 /** How many labels, and nodes per label, are sampled to find the display name property. */
 const SAMPLED_LABELS_MAX = 12;
@@ -29,7 +36,11 @@ let waiting: Change[] | undefined;
 /** The snapshot timestamp of the counts. Events up to it may still arrive and are ignored. */
 let countedAt = "";
 
-export async function countAll(): Promise<void> {
+export function countAll(): Promise<void> {
+  return jsonOrCypher(pageDatabase, countSnapshot, countVisible);
+}
+
+async function countSnapshot(): Promise<void> {
   waiting = [];
   try {
     const nodes = await client.query({ kind: "count", of: "nodes", group_by: "@label" });
@@ -40,13 +51,7 @@ export async function countAll(): Promise<void> {
       client.indexes(),
       ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(sampleLabel),
     ]);
-    introduce([...countsOf(nodes).keys()], [...countsOf(edges).keys()]);
-    batch(() => {
-      nodeCounts.value = countsOf(nodes);
-      edgeCounts.value = countsOf(edges);
-      nodeTotal.value = total[0]?.count ?? 0;
-      indexes.value = declared;
-    });
+    publish([nodes, edges, total], declared);
     countedAt = nodes.timestamp;
     const late = waiting;
     waiting = undefined;
@@ -54,6 +59,28 @@ export async function countAll(): Promise<void> {
   } finally {
     waiting = undefined;
   }
+}
+
+/** A restricted user gets no changefeed, so these counts need no common snapshot. */
+async function countVisible(): Promise<void> {
+  const census = await visibleCounts(pageDatabase);
+  const labels = [...countsOf(census[0]).keys()].slice(0, SAMPLED_LABELS_MAX);
+  await Promise.all(
+    labels.map(async (label) =>
+      inferCaption(label, await visibleSample(pageDatabase, label, SAMPLED_NODES)),
+    ),
+  );
+  publish(census, []);
+}
+
+function publish([nodes, edges, total]: Census, declared: readonly Index[]): void {
+  introduce([...countsOf(nodes).keys()], [...countsOf(edges).keys()]);
+  batch(() => {
+    nodeCounts.value = countsOf(nodes);
+    edgeCounts.value = countsOf(edges);
+    nodeTotal.value = total[0]?.count ?? 0;
+    indexes.value = declared;
+  });
 }
 
 async function sampleLabel(label: string): Promise<void> {
@@ -93,7 +120,7 @@ function add(counts: Map<string, number>, label: string, step: number): void {
   if (step) counts.set(label, (counts.get(label) ?? 0) + step);
 }
 
-export function countsOf(rows: readonly { group: unknown; count: number }[]): Counts {
+export function countsOf(rows: CountRows): Counts {
   return new Map(
     rows.filter(({ group }) => group !== null).map(({ group, count }) => [String(group), count]),
   );

@@ -8,6 +8,7 @@ import { goTo } from "../route.js";
 import { draw, drawing, drawnDatabase, extend, isDrawn, selected } from "./drawing.js";
 import { edgesBetween, graphOf } from "./graphs.js";
 import { isEdge, isVirtual } from "./names.js";
+import { jsonOrCypher, visibleNeighbours } from "./restricted.js";
 
 /** The maximum number of neighbours that a double click adds. */
 const NEIGHBOURS_MAX = 60;
@@ -20,12 +21,12 @@ export async function expand(
   const node = drawing.peek().nodes.get(cid);
   if (node === undefined || isVirtual(node)) return;
   const database = drawnDatabase.peek();
-  const around = clientOf(database).traverse(cid, {
-    direction,
-    edgeLabels: label,
-    limit: NEIGHBOURS_MAX,
-  });
-  const { nodes, edges } = await around.graph();
+  const hop = { direction, edgeLabels: label, limit: NEIGHBOURS_MAX };
+  const { nodes, edges } = await jsonOrCypher(
+    database,
+    () => clientOf(database).traverse(cid, hop).graph(),
+    () => visibleNeighbours(database, cid, hop),
+  );
   await add(database, nodes, edges);
 }
 

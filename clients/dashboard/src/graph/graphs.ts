@@ -6,6 +6,7 @@ import { number } from "../parts.js";
 import { OWN } from "../statements/own.js";
 import { DRAWN_MAX } from "./drawing.js";
 import { isEdge, isVirtual } from "./names.js";
+import { jsonOrCypher, visibleNodes } from "./restricted.js";
 
 const EDGES_MAX = 5_000;
 const TIMEOUT_MS = 10_000;
@@ -21,7 +22,12 @@ export async function graphOf(database: string, entities: readonly Entity[]): Pr
   const have = new Set(nodes.map(({ cid }) => cid));
   const ends = new Set(edges.flatMap(({ source_cid, target_cid }) => [source_cid, target_cid]));
   const missing = [...ends].filter((cid) => !have.has(cid)).slice(0, DRAWN_MAX - nodes.length);
-  const fetched = missing.length ? ((await clientOf(database).getMany(missing)) as Node[]) : [];
+  if (!missing.length) return { nodes, edges };
+  const fetched = await jsonOrCypher(
+    database,
+    async () => (await clientOf(database).getMany(missing)) as Node[],
+    () => visibleNodes(database, missing),
+  );
   return { nodes: [...nodes, ...fetched], edges };
 }
 

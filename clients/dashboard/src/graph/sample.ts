@@ -4,6 +4,7 @@ import { signal } from "@preact/signals";
 import type { Operation } from "kotoba-client";
 import { client, DEFAULT_DATABASE, pageDatabase } from "../client.js";
 import { countAll } from "./contents.js";
+import { restricted } from "./restricted.js";
 
 const KEPT = pageDatabase === DEFAULT_DATABASE ? "kotoba.sample" : `kotoba.sample.${pageDatabase}`;
 
@@ -41,6 +42,7 @@ export const sample = signal<readonly string[]>([]);
 
 /** Checks which sample nodes still exist. They may be deleted, or the cluster replaced. */
 export async function findSample(): Promise<void> {
+  if (restricted.peek().has(pageDatabase)) return;
   const kept = JSON.parse(localStorage.getItem(KEPT) ?? "[]") as string[];
   if (kept.length) keep((await client.getMany(kept)).map(({ cid }) => cid));
 }

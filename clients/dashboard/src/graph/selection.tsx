@@ -13,6 +13,7 @@ import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { inReadingOrder, isEdge, isVirtual, nameOf, shortCid } from "./names.js";
 import { Neighbours, NodeLink, Parallels } from "./relationships.js";
+import { restricted } from "./restricted.js";
 import { Versions } from "./versions.js";
 
 /** A virtual entity is not stored, so it only shows its properties. */
@@ -24,6 +25,7 @@ export function Selection({ entity }: { entity: Entity }) {
     mode.value = "look";
   };
   const known = details.value?.cid === entity.cid ? details.value : undefined;
+  const isRestricted = restricted.value.has(drawnDatabase.value);
   return (
     <Panel
       label="Selected"
@@ -48,7 +50,7 @@ export function Selection({ entity }: { entity: Entity }) {
       {mode.value === "look" && isEdge(entity) && <Parallels edge={entity} />}
       {mode.value === "look" && <Place cid={entity.cid} details={known} />}
       {mode.value === "delete" && <Deletion entity={entity} details={known} onDone={look} />}
-      {(mode.value === "look" || mode.value === "history") && (
+      {(mode.value === "look" || mode.value === "history") && !isRestricted && (
         <div class="buttons end">
           <button type="button" onClick={() => (mode.value = "edit")}>
             Edit

@@ -7,6 +7,7 @@ import { nodesStatement, relationshipsStatement } from "../query/examples.js";
 import { ask } from "../query/run.js";
 import { totalOf } from "./contents.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
+import { restricted } from "./restricted.js";
 import { removeSample, sample } from "./sample.js";
 import { SearchBox } from "./search-box.js";
 import { usedContents } from "./used-contents.js";
@@ -39,6 +40,9 @@ export function Sidebar() {
           </button>
         )}
       </div>
+      {restricted.value.has(database) && (
+        <p class="hints">Your roles let you read a part of this graph.</p>
+      )}
       <p class="hints">Click a node to inspect it. Double-click to add its neighbours.</p>
     </nav>
   );

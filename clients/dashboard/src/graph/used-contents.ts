@@ -5,6 +5,7 @@ import { KotobaError } from "kotoba-client";
 import { clientOf, pageDatabase } from "../client.js";
 import { editorDatabase } from "../query/state.js";
 import { countsOf, edgeLabels, nodeLabels, nodeTotal, sorted } from "./contents.js";
+import { type Census, jsonOrCypher, visibleCounts } from "./restricted.js";
 
 interface Contents {
   readonly database: string;
@@ -32,11 +33,16 @@ export async function countUsed(): Promise<void> {
   if (database === pageDatabase || database === "system") return;
   const client = clientOf(database);
   try {
-    const [nodes, edges, total] = await Promise.all([
-      client.query({ kind: "count", of: "nodes", group_by: "@label" }),
-      client.query({ kind: "count", of: "edges", group_by: "@label" }),
-      client.query({ kind: "count", of: "nodes" }),
-    ]);
+    const [nodes, edges, total] = await jsonOrCypher<Census>(
+      database,
+      () =>
+        Promise.all([
+          client.query({ kind: "count", of: "nodes", group_by: "@label" }),
+          client.query({ kind: "count", of: "edges", group_by: "@label" }),
+          client.query({ kind: "count", of: "nodes" }),
+        ]),
+      () => visibleCounts(database),
+    );
     if (database !== editorDatabase.peek()) return;
     counted.value = {
       database,

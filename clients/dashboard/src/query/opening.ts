@@ -6,6 +6,7 @@ import { literal, quoted } from "../cypher/quoting.js";
 import { countAll, edgeLabels, edgeTotal, indexes, isEmpty, nodeTotal } from "../graph/contents.js";
 import { selected } from "../graph/drawing.js";
 import { captionProperty } from "../graph/names.js";
+import { restricted } from "../graph/restricted.js";
 import { OWN } from "../statements/own.js";
 import { CREATE_EXAMPLE, relationshipsStatement, SAMPLE } from "./examples.js";
 import { run } from "./run.js";
@@ -49,7 +50,7 @@ export async function keepOpeningView(): Promise<void> {
 }
 
 export async function openingStatement(): Promise<string> {
-  if (isEmpty.peek()) return CREATE_EXAMPLE.statement;
+  if (isEmpty.peek() && !restricted.peek().has(pageDatabase)) return CREATE_EXAMPLE.statement;
   const [type] = edgeLabels.peek()?.[0] ?? [];
   if ((nodeTotal.peek() ?? 0) <= WHOLE_MAX || type === undefined) return WHOLE;
   const centre = await findCentre(type);

@@ -9,6 +9,7 @@ import { drawing, DRAWN_MAX, drawnDatabase, selected, selectedEntity } from "../
 import { Empty } from "../graph/empty.js";
 import { expand } from "../graph/explore.js";
 import { textOf } from "../graph/json.js";
+import { restricted } from "../graph/restricted.js";
 import { Selection } from "../graph/selection.js";
 import { Sidebar } from "../graph/sidebar.js";
 import { count, isTyping } from "../parts.js";
@@ -27,6 +28,7 @@ export function QueryPage() {
   const entity = selectedEntity.value;
   const isBlank =
     isEmpty.value &&
+    !restricted.value.has(pageDatabase) &&
     !pinned.value &&
     editorDatabase.value === pageDatabase &&
     !drawing.value.nodes.size &&
