@@ -1,12 +1,15 @@
 /** Client for the cluster that served this page. It fails over if that server goes down. */
 
 import { Client, type CredentialOptions } from "kotoba-client";
+import { currentToken, endSession, storedSession } from "./oidc.js";
+import { root } from "./root.js";
 
 const CREDENTIALS = "kotoba.credentials";
 
-/** The API key, or the name and password. They are stored only for the lifetime of this tab. */
-export const credentials: CredentialOptions | undefined =
-  JSON.parse(sessionStorage.getItem(CREDENTIALS) ?? "null") ?? undefined;
+/** A token, an API key, or a name and password. They are stored only as long as this tab lives. */
+export const credentials: CredentialOptions | undefined = storedSession()
+  ? { token: currentToken }
+  : (JSON.parse(sessionStorage.getItem(CREDENTIALS) ?? "null") ?? undefined);
 
 export const DEFAULT_DATABASE = "neo4j";
 
@@ -27,9 +30,6 @@ export function urlOf(name: string): string {
 }
 
 const troubleListeners = new Set<() => void>();
-
-/** The page is at `/` or `/dashboard`, below the path prefix of a reverse proxy if there is one. */
-export const root = new URL(".", location.href).href;
 
 const options = {
   ...credentials,
@@ -59,6 +59,8 @@ export function signIn(given: CredentialOptions): void {
 }
 
 export function signOut(): void {
+  const session = storedSession();
   sessionStorage.clear();
-  location.reload();
+  if (session) void endSession(session);
+  else location.reload();
 }

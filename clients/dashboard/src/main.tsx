@@ -11,23 +11,30 @@ import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
 import { findSample } from "./graph/sample.js";
 import { countUsed } from "./graph/used-contents.js";
+import { isCallback } from "./oidc.js";
 import { keepOpeningView } from "./query/opening.js";
 import { editorDatabase } from "./query/state.js";
+import { Callback } from "./sign-in.js";
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 
 /** Retry interval for the initial load, until the cluster responds. */
 const AGAIN_MS = 1_000;
 
-render(<App />, document.body);
-watchCluster();
-watchDatabases();
-watchSelection();
-watchLatency();
-editorDatabase.subscribe(() => void countUsed());
-void watchChanges();
-void findRole();
-void loadContents();
+if (isCallback()) render(<Callback />, document.body);
+else start();
+
+function start(): void {
+  render(<App />, document.body);
+  watchCluster();
+  watchDatabases();
+  watchSelection();
+  watchLatency();
+  editorDatabase.subscribe(() => void countUsed());
+  void watchChanges();
+  void findRole();
+  void loadContents();
+}
 
 async function loadContents(): Promise<void> {
   try {
