@@ -70,9 +70,12 @@ class _Files(StaticFiles):
 
 
 def _headers(request: Request, members: Iterable[str]) -> dict[str, str]:
-    """Allow the page to run only its own files and to connect to any member, for failover."""
+    """Let the page run only its own files, and reach providers and, for failover, any member."""
     scheme = request.url.scheme
     others = "".join(f" {scheme}://{one} {_socket(scheme)}://{one}" for one in members)
+    if (sign_on := request.app.state.sign_on) is not None:
+        for provider in sign_on.providers:
+            others += "".join(f" {origin}" for origin in sorted(provider.browser_origins()))
     own = f"{_socket(scheme)}://{request.url.netloc}"
     policy = (
         "default-src 'none'",

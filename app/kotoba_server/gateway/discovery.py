@@ -46,6 +46,7 @@ def _described(provider: IdentityProvider) -> dict[str, Any]:
         "auth_flow": settings.auth_flow,
         "params": settings.params,
         "config": settings.config,
+        "well_known_discovery_uri": settings.well_known_discovery_uri,
         "auth_endpoint": provider.metadata.authorization_endpoint,
         "token_endpoint": provider.metadata.token_endpoint,
     }

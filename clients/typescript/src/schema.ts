@@ -4562,6 +4562,8 @@ export interface components {
             config: {
                 [key: string]: string;
             };
+            /** Well Known Discovery Uri */
+            well_known_discovery_uri: string;
             /**
              * Auth Endpoint
              * @default

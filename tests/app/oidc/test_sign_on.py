@@ -252,6 +252,7 @@ async def test_both_ports_name_the_providers_to_allowed_pages():
         entry = {"id": "corp", "name": "corp", "auth_flow": "pkce", "params": {"client_id": "web"}}
         entry |= {"auth_endpoint": f"{provider.url}/auth", "config": {}}
         entry |= {"token_endpoint": f"{provider.url}/token"}
+        entry |= {"well_known_discovery_uri": provider.settings().well_known_discovery_uri}
         for url in ("/", f"http://{HOST}:{server.bolt.number}/"):
             response = await server.http.get(url, headers={"origin": "https://tools.example"})
             assert response.headers["access-control-allow-origin"] == "https://tools.example"
@@ -263,6 +264,13 @@ async def test_both_ports_name_the_providers_to_allowed_pages():
             assert foreign.status_code == 403
             assert (await server.http.get(f"{url}v1/status")).is_client_error
         assert "node_id" in (await server.http.get("/", headers=bearer(ROOT_KEY))).json()
+
+
+async def test_the_dashboard_may_connect_to_the_provider_but_not_load_from_it():
+    async with serving() as (server, provider):
+        policy = (await server.http.get("/dashboard")).headers["content-security-policy"]
+        directives = map(str.split, policy.split(";"))
+        assert [name for name, *sources in directives if provider.url in sources] == ["connect-src"]
 
 
 async def test_a_cluster_without_an_administrator_admits_nobody():

@@ -88,6 +88,12 @@ class IdentityProvider:
     def issuer(self) -> str | None:
         return self.settings.issuer or self.metadata.issuer
 
+    def browser_origins(self) -> set[str]:
+        """Return the origins from which a page fetches the metadata and its tokens."""
+        urls = (self.settings.well_known_discovery_uri, self.metadata.token_endpoint)
+        split = (urlsplit(url) for url in urls if url)
+        return {f"{parts.scheme}://{parts.netloc}" for parts in split}
+
     async def run(self) -> None:
         """Fetch the keys periodically and on demand, until cancelled."""
         while True:

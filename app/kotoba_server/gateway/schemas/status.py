@@ -180,6 +180,7 @@ class OidcProvider(ResponseModel):
     auth_flow: str
     params: dict[str, str]
     config: dict[str, str]
+    well_known_discovery_uri: str
     auth_endpoint: str = ""
     token_endpoint: str = ""
 
