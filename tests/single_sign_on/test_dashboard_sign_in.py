@@ -1,0 +1,108 @@
+"""Tests the dashboard's sign-in through a real provider, with renewal, sign-out and failures."""
+
+import httpx
+import pytest
+
+from tests.dashboard.conftest import browser  # noqa: F401
+from tests.dashboard.visit import Visitor, button, eventually, expect, look, run
+from tests.single_sign_on.provider import AUDIENCE, SHORT_LIVED
+
+pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
+
+CONTINUE = "Continue with Trial provider"
+SESSION = "JSON.parse(sessionStorage['kotoba.oidc'])"
+
+
+@pytest.fixture
+def page(browser, cluster, provider, tmp_path):  # noqa: F811
+    """The sign-in page. Its last state is saved as ``last.png``."""
+    with Visitor(browser, [*cluster.urls, provider.url]) as visitor:
+        yield (opened := visitor.open())
+        opened.screenshot(path=tmp_path / "last.png")
+
+
+def choose(page, account):
+    button(page, CONTINUE).click()
+    button(page, account).click()
+
+
+def sign_in(page, account):
+    choose(page, account)
+    expect(page.get_by_role("banner")).to_contain_text(f"as {account}")
+
+
+def test_a_user_returns_to_the_same_page_and_signs_out_everywhere(page, provider, cluster, admin):
+    provider.restart()
+    admin.cypher("CREATE DATABASE library OPTIONS {partitions: 1}")
+    page.goto(url := f"{cluster.urls[0]}/?database=library#cluster")
+    button(page, CONTINUE).wait_for()
+    look(page, "the sign-in page")
+    sign_in(page, "ada")
+    assert page.url == url
+    expect(page.get_by_role("heading", name="API keys")).to_be_visible()
+    assert page.evaluate("localStorage.length") == 0
+
+    refresh = {"grant_type": "refresh_token", "client_id": AUDIENCE}
+    refresh["refresh_token"] = page.evaluate(f"{SESSION}.grant.refresh_token")
+    button(page, "Sign out").click()
+    button(page, "Log out").wait_for()
+    assert httpx.post(f"{provider.url}/token", data=refresh).json()["error"] == "invalid_grant"
+    button(page, "Log out").click()
+    button(page, CONTINUE).wait_for()
+    assert page.evaluate("sessionStorage['kotoba.oidc']") is None
+    sign_in(page, "bob")  # the provider asks again
+
+
+def test_a_session_outlives_its_token_until_the_provider_ends_it(page, provider, admin):
+    provider.restart(**SHORT_LIVED)
+    choose(page, "bob")
+    closed = []
+    page.on("websocket", lambda socket: socket.on("close", lambda _: closed.append(socket)))
+    page.get_by_role("link", name="Activity").click()
+    eventually(lambda: page.title() and closed)  # a call to Playwright delivers its events
+    admin.create_node("Thing", {"name": "Parcel"})
+    expect(page.get_by_role("region", name="Latest changes")).to_contain_text("Parcel")
+
+    provider.restart()
+    expect(page.get_by_role("alert")).to_contain_text("not be renewed. Trial provider refused")
+    sign_in(page, "bob")
+
+
+def test_an_outage_prevents_only_new_sign_ins(page, provider):
+    provider.restart()
+    sign_in(page, "bob")
+    provider.stop()
+    page.reload()
+    run(page, "RETURN 6 * 7 AS answer")
+    expect(page.get_by_role("cell", name="42")).to_be_visible()
+    with page.expect_event("load"):
+        button(page, "Sign out").click()
+    button(page, CONTINUE).click()
+    expect(page.get_by_role("alert")).to_contain_text("Trial provider cannot be reached")
+
+
+def test_a_failed_sign_in_names_its_cause(page, provider, cluster):
+    provider.restart(lifetime_s=60, lag_s=600)
+    alert = page.get_by_role("alert")
+    choose(page, "Cancel")
+    expect(alert).to_have_text("Trial provider refused: the login was cancelled")
+    page.goto(f"{cluster.urls[0]}/?idp_id=trial&code=old&state=old")
+    expect(alert).to_contain_text("did not begin in this tab")
+    choose(page, "bob")
+    expect(alert).to_contain_text("The database refused the token")
+    expect(alert).to_contain_text("expired")
+    assert "code" not in page.url
+
+
+def test_the_id_token_is_sent_if_the_settings_ask_for_it(page, provider, cluster):
+    provider.restart()
+    setting = "dbms.security.oidc.trial.config=token_type_authentication=id_token"
+    (cluster.folder / "oidc.conf").write_text(provider.properties() + setting)
+    cluster.restart("node1")
+    cluster.wait_settled()
+    page.reload()
+    sign_in(page, "ada")
+    with page.expect_response("**/v1/status") as status:
+        id_token = page.evaluate(f"{SESSION}.grant.id_token")
+    assert status.value.ok
+    assert status.value.request.headers["authorization"] == f"Bearer {id_token}"
