@@ -202,7 +202,7 @@ async def create(call: Invocation, name: str, graph: Graph[Array]) -> dict[str, 
     columns, parts = await _published(call, arrays)
     unused = iter(columns)
     client = call.store.client()
-    username = client.principal.tenant or client.username
+    username = client.username if client.principal.token is None else client.principal.id
     blank = GraphEntry(parts[0].id, name, _owner(call), username, {}, b"")
     entry = _with_schema(blank, graph.converted(lambda _: next(unused)))
     await catalog.change(lambda entries: [*_others(call, entries, name), entry], parts)
