@@ -267,6 +267,8 @@ def _impersonation(parser: TokenStream) -> _Arguments:
     if not parser.accept("(", "*", ")") and parser.accept("("):
         arguments["users"] = _names(parser)
         parser.expect(")")
+    elif parser.key != "ON":
+        raise parser.unexpected("`ON`, or users in parentheses")
     parser.expect("ON", "DBMS")
     return arguments
 
