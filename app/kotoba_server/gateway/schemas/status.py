@@ -202,4 +202,4 @@ class Root(ResponseModel):
     bolt_routing: str = ""
     neo4j_version: str = ""
     neo4j_edition: str = ""
-    auth_config: AuthConfig | None = None
+    auth_config: Annotated[AuthConfig | None, Field(exclude_if=lambda value: not value)] = None
