@@ -44,7 +44,7 @@ async def test_a_listing_shows_itself(cluster):
     assert re.fullmatch(r"neo4j-transaction-\d+", shown["transactionId"])
     full = await cluster.execute_cypher("SHOW TRANSACTION YIELD *", {"a": 1, "b": [1] * 999})
     shown = dict(zip(full.columns, *full.rows, strict=True))
-    assert (len(shown), shown["parameters"]) == (42, {"a": 1, "b": "…"})
+    assert (len(shown), shown["parameters"]) == (43, {"a": 1, "b": "…"})
 
 
 async def test_the_example_of_the_manual_runs(cluster):
