@@ -22,6 +22,7 @@ from collections.abc import (
 from contextlib import aclosing
 from copy import copy
 from functools import cached_property, partial
+from hashlib import sha256
 from typing import Any, Final
 
 import numpy as np
@@ -43,6 +44,8 @@ __all__ = ["RestrictedView"]
 
 _FILTERING_BYTES: Final = 32
 """The memory for an edge while the hidden ones are removed from its adjacency."""
+FILTERING_COST_BYTES: Final = 100
+"""The time of that for an edge, in the unit of ``GraphView.offered_bytes``."""
 _ROWS_PER_WORK: Final = 50
 
 
@@ -157,7 +160,9 @@ class RestrictedView(LayeredView):
     async def without_hidden(
         self, lists: Adjacency, kind: int | None, outward: bool
     ) -> Adjacency | None:
-        if self._has_changed_visibility:
+        """The next change of labels may outdate the result, so a short statement does without."""
+        flipped = self._flipped
+        if len(flipped) and FILTERING_COST_BYTES * lists.count > self._snapshot.offered_bytes:
             return None
         tables = self.vertices, self.edges
         masks = [self._shown(table)[: len(table.bounds) - 1] for table in tables]
@@ -165,6 +170,7 @@ class RestrictedView(LayeredView):
 
         def filtered(sources: Array, targets: Array) -> Adjacency:
             vertices, edges = map(np.repeat, masks, (np.diff(table.bounds) for table in tables))
+            vertices[flipped] ^= True
             return lists.of_edges(
                 edges[begin:end] & vertices.take(sources) & vertices.take(targets)
             )
@@ -175,14 +181,16 @@ class RestrictedView(LayeredView):
             ends = generation.source.between(begin, end), generation.target.between(begin, end)
             return await compute(end - begin, partial(filtered, *ends))
 
-        return await self.hold(("visible lists", kind, outward, *map(bytes, masks)), make)
+        visibility = *map(bytes, masks), sha256(flipped.tobytes()).digest()
+        return await self.hold(("visible lists", kind, outward, visibility), make)
 
     @cached_property
-    def _has_changed_visibility(self) -> bool:
-        """True if new labels have hidden a vertex of the base, or revealed one."""
+    def _flipped(self) -> Array:
+        """The vertices of the base that new labels have hidden or revealed."""
         table, shown = self.vertices, self._shown(self.vertices)
         numbers = np.fromiter(table.relabelled, np.int64)
-        return bool((shown.take(table.kind.take(numbers)) != self.exist(table, numbers)).any())
+        flipped: Array = numbers[shown.take(table.kind.take(numbers)) != self.exist(table, numbers)]
+        return flipped
 
     # Properties.
 

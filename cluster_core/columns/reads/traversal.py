@@ -92,6 +92,8 @@ class _Lists(NamedTuple):
     """Some edges may not exist at the view's timestamp, or be hidden."""
     skips_loops: bool
     """Self-loops are left to the lists of the other direction."""
+    is_filtered: bool = False
+    """The edges that a policy hides have been removed."""
 
 
 class Traversal:
@@ -122,11 +124,14 @@ class Traversal:
                 skips_loops = has_loops and direction == "both" and not outward
                 base = await _adjacency(view, kind, outward)
                 has_invisible = bool(edges.left) if kind is None else kind in edges.left
+                visible = None
                 if view.hides_edges and base.count:
                     visible = await view.without_hidden(base, kind, outward)
                     base, has_invisible = visible or base, has_invisible or visible is None
                 if base.count:
-                    lists.append(_Lists(base, kind, outward, has_invisible, skips_loops))
+                    lists.append(
+                        _Lists(base, kind, outward, has_invisible, skips_loops, bool(visible))
+                    )
                 if len((postings := generation.new_edges(kind, outward)).keys):
                     recent = _Recent(generation, postings, outward)
                     lists.append(_Lists(recent, kind, outward, True, skips_loops))
@@ -205,7 +210,9 @@ class Traversal:
         view.scanned += len(places)
         edges = adjacency.edges(places) if with_edges or lists.has_invisible else EMPTY
         hops = Hops(owners, adjacency.fars(places), edges if with_edges else EMPTY)
-        kept = view.exist(view.edges, edges) if lists.has_invisible else None
+        kept = None
+        if lists.has_invisible:
+            kept = (view.snapshot if lists.is_filtered else view).exist(view.edges, edges)
         if lists.skips_loops:
             no_loop = hops.fars != vertices.take(owners)
             kept = no_loop if kept is None else kept & no_loop

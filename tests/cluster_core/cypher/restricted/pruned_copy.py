@@ -6,7 +6,9 @@ in a transaction that is rolled back, so that even ids must agree.
 """
 
 from random import Random
+from unittest.mock import patch
 
+from cluster_core.columns.reads import restricted
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
 from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
@@ -207,6 +209,8 @@ async def compare_aimed(node):
         await compare_listed(node, policy)
     await rows_of(node, "MATCH (a {k: 20}), (b {k: 31}) SET a:B REMOVE b:B CREATE (b)-[:R]->(a)")
     await compare_listed(node, AIMED[0])
+    with patch.object(restricted, "FILTERING_COST_BYTES", 1 << 60):  # as in a large graph
+        await compare_listed(node, AIMED[0])
 
 
 async def compare_random(node, random):

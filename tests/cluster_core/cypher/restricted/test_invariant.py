@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.reads.restricted import RestrictedView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
@@ -117,7 +118,7 @@ MUTANTS = {
             *("without_hidden", "gather", "records", "index", "alters"),
         )
     },
-    "lists outlive a change of labels": ("on", RestrictedView, "_has_changed_visibility", False),
+    "lists outlive a change of labels": ("on", RestrictedView, "_flipped", EMPTY),
     "the census lists hidden keys": ("on", census, "_masked", lambda signature, *_: signature),
 }
 
