@@ -46,6 +46,8 @@ _FILTERING_BYTES: Final = 32
 """The memory for an edge while the hidden ones are removed from its adjacency."""
 FILTERING_COST_BYTES: Final = 100
 """The time of that for an edge, in the unit of ``GraphView.offered_bytes``."""
+VERTICES_PER_TEST: Final = 200
+"""A batch of edges pays for a mask of all vertices, if those are at most so many times more."""
 _ROWS_PER_WORK: Final = 50
 
 
@@ -104,12 +106,26 @@ class RestrictedView(LayeredView):
         return table is self.edges and self._hides_vertices
 
     def _have_ends(self, edges: Array) -> Array:
-        sources, targets = (
-            gather(self.generation.source, edges),
-            gather(self.generation.target, edges),
-        )
-        found: Array = self.exist(self.vertices, sources) & self.exist(self.vertices, targets)
+        are_visible: Callable[[Array], Array] = partial(self.exist, self.vertices)
+        if VERTICES_PER_TEST * len(edges) >= self.vertices.end:
+            are_visible = self._visible_ends.take
+        found: Array = are_visible(gather(self.generation.source, edges))
+        found &= are_visible(gather(self.generation.target, edges))
         return found
+
+    @cached_property
+    def _visible_ends(self) -> Array:
+        """A mask of the vertices. It may include deleted ones, which have no edges."""
+        table = self.vertices
+        mask = np.zeros(table.capacity, np.bool_)
+        mask[: table.base_end] = self._shown_in_base(table).repeat(np.diff(table.bounds))
+        mask[self._flipped] ^= True
+        created = table.created(table.base_end)
+        mask[created] = self.exist(table, created)
+        return mask
+
+    def _shown_in_base(self, table: Table) -> Array:
+        return self._shown(table)[: len(table.bounds) - 1]
 
     def _with_ends(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
         if not self._may_lack_ends(table):
@@ -145,10 +161,12 @@ class RestrictedView(LayeredView):
     async def counted(self, table: Table, labels: Sequence[str]) -> int:
         if not self._may_lack_ends(table):
             return self.count(table, labels)
-        traversal, count = await Traversal.of(self, "out", tuple(labels) or None), 0
-        for sources in self.scan(self.vertices, (), self.sizes()):
-            count += int((await traversal.degrees(sources)).sum())
-            await self.spend(len(sources) // _ROWS_PER_WORK)
+        traversal = await Traversal.of(self, "out", tuple(labels) or None)
+        count, rest = traversal.without_certain()
+        if rest is not None:
+            for sources in self.scan(self.vertices, (), self.sizes()):
+                count += int((await rest.degrees(sources)).sum())
+                await self.spend(len(sources) // _ROWS_PER_WORK)
         return count
 
     def current(self, table: Table, rows: Array) -> tuple[Array, Array]:
@@ -164,22 +182,18 @@ class RestrictedView(LayeredView):
         flipped = self._flipped
         if len(flipped) and FILTERING_COST_BYTES * lists.count > self._snapshot.offered_bytes:
             return None
-        tables = self.vertices, self.edges
-        masks = [self._shown(table)[: len(table.bounds) - 1] for table in tables]
-        begin, end = self.edges.base_range(kind)
+        masks = self._shown_in_base(self.vertices), self._shown_in_base(self.edges)
+        (begin, end), sizes = self.edges.base_range(kind), np.diff(self.edges.bounds)
 
-        def filtered(sources: Array, targets: Array) -> Adjacency:
-            vertices, edges = map(np.repeat, masks, (np.diff(table.bounds) for table in tables))
-            vertices[flipped] ^= True
-            return lists.of_edges(
-                edges[begin:end] & vertices.take(sources) & vertices.take(targets)
-            )
+        def filtered(vertices: Array, sources: Array, targets: Array) -> Adjacency:
+            has_type = masks[1].repeat(sizes)[begin:end]
+            return lists.of_edges(has_type & vertices.take(sources) & vertices.take(targets))
 
         async def make() -> Adjacency:
             generation = self.generation
             generation.file.budget.make_room(_FILTERING_BYTES * (end - begin))
             ends = generation.source.between(begin, end), generation.target.between(begin, end)
-            return await compute(end - begin, partial(filtered, *ends))
+            return await compute(end - begin, partial(filtered, self._visible_ends, *ends))
 
         visibility = *map(bytes, masks), sha256(flipped.tobytes()).digest()
         return await self.hold(("visible lists", kind, outward, visibility), make)

@@ -148,6 +148,16 @@ class Traversal:
         lists = [it for it in self._lists if not isinstance(it.adjacency, _Recent)]
         return Traversal(self._view, self._asked, lists)
 
+    def without_certain(self) -> tuple[int, Traversal | None]:
+        """Count the entries of the lists that need no check. Return that, and any other lists."""
+        count, rest = 0, []
+        for lists in self._lists:
+            if isinstance(lists.adjacency, _Recent) or lists.has_invisible or lists.skips_loops:
+                rest.append(lists)
+            else:
+                count += lists.adjacency.count
+        return count, Traversal(self._view, self._asked, rest) if rest else None
+
     def expand(
         self,
         vertices: Array,

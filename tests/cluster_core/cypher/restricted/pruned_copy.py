@@ -22,6 +22,7 @@ from tests.cluster_core.cypher.town import rows_of
 EVERYTHING = [
     ReadRule(False, action, of) for action in ("traverse", "read") for of in ("nodes", "edges")
 ]
+AS_IN_A_LARGE_GRAPH = {"FILTERING_COST_BYTES": 1 << 60, "VERTICES_PER_TEST": 0}
 KEYS = [*VALUES, "k", "i", "v"]
 SETUP = [
     """UNWIND range(20, 23) AS k
@@ -209,7 +210,7 @@ async def compare_aimed(node):
         await compare_listed(node, policy)
     await rows_of(node, "MATCH (a {k: 20}), (b {k: 31}) SET a:B REMOVE b:B CREATE (b)-[:R]->(a)")
     await compare_listed(node, AIMED[0])
-    with patch.object(restricted, "FILTERING_COST_BYTES", 1 << 60):  # as in a large graph
+    with patch.multiple(restricted, **AS_IN_A_LARGE_GRAPH):
         await compare_listed(node, AIMED[0])
 
 
