@@ -1,6 +1,6 @@
 """Log file: a queue of lines, which one thread appends to a file in batches.
 
-The file is opened anew for each batch, so rotation needs no signal. Lines stay queued until they
+The file is reopened for each batch, so rotation needs no signal. Lines stay queued until they
 are written; ``logging``'s handlers would drop them after an error.
 """
 
