@@ -129,7 +129,7 @@ def _advice(code: str, detail: str) -> str:
         return "" if "--database" in detail else advice
     if code in ("unauthorized", "forbidden") and "user" in credentials():
         return ""  # the hints are about keys
-    if code == "forbidden" and "API key" not in detail:
+    if code == "forbidden" and ("user '" in detail or "your user" in detail):
         return ""  # a token's user has been refused, and a key would bypass its denials
     if code == "no_leader":
         return f"; who is missing: {cluster_program()} members"
