@@ -43,7 +43,7 @@ SECONDS ?= 60
 BASE ?= HEAD
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -73,6 +73,7 @@ help:
 	@echo "  make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=2000"
 	@echo "  make regressions      compare statements and schedules with the previous release and Neo4j: FIRST=0"
 	@echo "Measure"
+	@echo "  make figures          run every command of the benchmarks page, or those of ONLY='Cypher,Batches'"
 	@echo "  make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "  make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
 	@echo "  make bench-cypher     measure Cypher reads, beside Neo4j if Maven is installed"
@@ -242,6 +243,9 @@ regressions: $(READY) $(CLIENTS_READY)
 
 soak: $(TOOLS_READY)
 	KOTOBA_TEST_SEED=now KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
+
+figures: $(READY)
+	@$(BIN)/python -m benchmarks.figures --only '$(value ONLY)'
 
 bench: $(READY)
 	@$(BIN)/python -m benchmarks
