@@ -30,10 +30,10 @@ def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
     firsts = dict.fromkeys([*machine.peers, machine.peer_advertised or machine.advertised])
     peers = tuple(_shifted(first, by) for first in firsts for by in range(count))
     shared = {
+        "memory_bytes_max": machine.memory_bytes,
         **machine.given(),
         "zone": machine.zone or machine.node_id,
         "peers": peers,
-        "memory_bytes_max": machine.memory_bytes,
         "stop_on_stdin_eof": True,
     }
     return [load_settings(NodeSettings, shared | _own(machine, place)) for place in range(count)]

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
 from cluster_core.common.config import MEMORY_BYTES_MIN
 
-__all__ = ["default_memory_bytes", "resolve_percentage", "usable_memory_bytes"]
+__all__ = ["Share", "default_memory_bytes", "resolve_percentage", "usable_memory_bytes"]
 
 _LIMIT_FILES: Final = {
     "cgroup2": ("memory.max", "memory.high"),
@@ -24,13 +24,21 @@ def default_memory_bytes(servers: int = 1) -> int:
     return max(usable_memory_bytes() // max(servers, 1), MEMORY_BYTES_MIN)
 
 
-def resolve_percentage(budget: object) -> object:
-    """Turn a budget such as ``20%`` into bytes of the usable memory. Other values pass."""
+class Share(int):
+    """The bytes of a budget that was given as a percentage of the usable memory."""
+
+    percentage: str
+
+
+def resolve_percentage(budget: object, validate: Callable[[object], int | None]) -> int | None:
+    """Turn a budget such as ``20%`` into a ``Share``. Other values go to ``validate``."""
     if not (isinstance(budget, str) and budget.endswith("%")):
-        return budget
+        return validate(budget)
     if not re.fullmatch(r"([1-9][0-9]?|100)%", budget):
         raise ValueError("a percentage must be a whole number from 1% to 100%")
-    return max(usable_memory_bytes() * int(budget[:-1]) // 100, MEMORY_BYTES_MIN)
+    share = Share(max(usable_memory_bytes() * int(budget[:-1]) // 100, MEMORY_BYTES_MIN))
+    share.percentage = budget
+    return share
 
 
 def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:

@@ -25,7 +25,7 @@ from kotoba_server.settings.core import (
     config_with,
     setting_field,
 )
-from kotoba_server.settings.memory import default_memory_bytes, resolve_percentage
+from kotoba_server.settings.memory import Share, default_memory_bytes, resolve_percentage
 from kotoba_server.settings.oidc import check_oidc_file
 from kotoba_server.settings.values import (
     check_address,
@@ -158,7 +158,7 @@ class _ProcessSettings(BaseSettings):
     """Memory of each server in all. When it runs short, caches shrink, and then large requests are
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
     limit, whichever is less, divided by --processes. A value such as 20% is a share of the
-    undivided amount."""
+    undivided amount, which the defaults that rise with this setting then follow."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
@@ -193,7 +193,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     )
 
     _split = field_validator(*_LISTS, mode="before")(split_list)
-    _resolve_memory = field_validator("memory_bytes_max", mode="before")(resolve_percentage)
+    _resolve_memory = field_validator("memory_bytes_max", mode="wrap")(resolve_percentage)
     _check_node_id = field_validator("node_id")(check_node_id)
     _check_address = field_validator(*_ADDRESSES)(check_address)
     _check_peers = field_validator("peers")(check_addresses)
@@ -317,7 +317,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     @property
     def memory_bytes(self) -> int:
         """The memory budget of one server."""
-        return self.memory_bytes_max or default_memory_bytes(self.processes or 1)
+        return int(self.memory_bytes_max or default_memory_bytes(self.processes or 1))
 
     @property
     def column_cache_bytes(self) -> int:
@@ -340,12 +340,18 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         if name in self.model_fields_set or not (divisor := extra["budget_divisor"]):
             return getattr(self, name)
         ceilings = (rule.le for rule in field.metadata if hasattr(rule, "le"))
-        return min([max(field.default, self.memory_bytes // divisor), *ceilings])
+        # A share refuses only the work that does not fit into it, and lowers no other limit.
+        is_share = isinstance(self.memory_bytes_max, Share)
+        basis = default_memory_bytes() if is_share else self.memory_bytes
+        return min([max(field.default, basis // divisor), *ceilings])
 
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""
         read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
-        return self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
+        values = self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
+        if isinstance(self.memory_bytes_max, Share):
+            values["memory_bytes_max"] = self.memory_bytes_max.percentage
+        return values
 
     @property
     def first_user(self) -> tuple[str, str] | None:

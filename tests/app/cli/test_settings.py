@@ -316,6 +316,14 @@ def test_the_memory_budget_can_be_a_percentage(share, budget, monkeypatch) -> No
     assert load_settings(NodeSettings, {"memory_bytes_max": share}).memory_bytes == budget
 
 
+def test_a_percentage_lowers_no_limit_of_a_statement(monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 40 << 30)
+    given = load_settings(NodeSettings, {"memory_bytes_max": "20%"}).given()
+    config = load_settings(NodeSettings, given).cluster_config()
+    assert config.memory_bytes_max == 8 << 30
+    assert config.limits == load_settings(NodeSettings, {}).cluster_config().limits
+
+
 @pytest.mark.parametrize("share", ["%", "0%", "101%", "-5%", "2.5%"])
 def test_an_invalid_percentage_is_refused(share) -> None:
     with pytest.raises(SettingError, match=r"memory-bytes-max.*from 1% to 100%"):
