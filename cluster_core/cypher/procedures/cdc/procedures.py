@@ -33,8 +33,9 @@ _IDENTIFIER: Final = re.compile(r"([0-9a-f]{16})(?!0{16}(?!f{8}))([0-9a-f]{16})(
 _DAY_MS: Final = 86_400_000
 _EVENT_US: Final = 50
 _NOT_RECORDED: Final = {
-    **dict.fromkeys(("authenticatedUser", "executingUser", "txMetadata")),
-    **dict.fromkeys(("connectionClient", "connectionServer")),
+    # Neo4j's Kafka connector requires strings. No user has the empty name.
+    **dict.fromkeys(("authenticatedUser", "executingUser"), ""),
+    **dict.fromkeys(("txMetadata", "connectionClient", "connectionServer")),
     **dict.fromkeys(("serverId", "connectionType"), "unknown"),  # Neo4j's CDC client fails on null
 }
 

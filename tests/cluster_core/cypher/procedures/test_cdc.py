@@ -60,6 +60,7 @@ async def test_events_have_states_keys_and_ends(node, history):
     assert list(ids) == sorted(set(ids))
     assert metadata[0]["executingUser"] is None
     assert {type(metadata[0][key]) for key in ("serverId", "connectionType", "databaseId")} == {str}
+    assert metadata[0]["authenticatedUser"] == metadata[0]["executingUser"] == ""
     assert events[3]["state"] == {
         "before": {"labels": ["P"], "properties": {"k": 1, "v": "a"}},
         "after": {"labels": ["New", "P"], "properties": {"k": 1, "v": "b"}},
