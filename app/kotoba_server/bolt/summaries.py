@@ -64,7 +64,9 @@ def summary_of(
     if stats:
         summary["stats"] = stats if version < _WITH_FLAGS else {**stats, f"contains-{flag}": True}
     if result.plan is not None:
-        root = _operator(result.plan) | {"operatorType": "ProduceResults"}  # tools test for it
+        root = _operator(result.plan, is_root=True) | {
+            "operatorType": "ProduceResults"
+        }  # tools test for it
         summary["plan" if result.plan.rows is None else "profile"] = root
     return summary | _notification_metadata(_outcome(result), notifications, version)
 
@@ -78,11 +80,11 @@ def _outcome(result: CypherResult) -> tuple[str, str]:
     return "00001", "note: successful completion - omitted result"
 
 
-def _operator(step: PlanStep) -> dict[str, Any]:
+def _operator(step: PlanStep, *, is_root: bool = False) -> dict[str, Any]:
     operator = {
         "operatorType": step.name,
         "identifiers": list(step.variables),
-        "args": plan_arguments(step),
+        "args": plan_arguments(step, is_root),
         "children": [_operator(child) for child in step.children],
     }
     if step.rows is None:

@@ -176,6 +176,7 @@ async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
     assert profiled.profile is not None
     assert profiled.profile["rows"] == profiled.profile["args"]["Rows"] == 2
     assert profiled.profile["args"]["DbHits"] == 0
+    assert explained.plan["args"]["runtime"] == profiled.profile["args"]["runtime"] == "PIPELINED"
     assert "time" not in explained.plan
     assert isinstance(profiled.profile["children"][0]["time"], int)
     written = (await driver.execute_query("PROFILE CREATE (n) DELETE n")).summary.profile

@@ -65,8 +65,10 @@ def _counters(result: CypherResult) -> dict[str, int | bool]:
     return {**flags, **counts, "system_updates": system}
 
 
-def plan_arguments(step: PlanStep) -> dict[str, Any]:
+def plan_arguments(step: PlanStep, is_root: bool) -> dict[str, Any]:
     arguments: dict[str, Any] = {"Details": step.details}
+    if is_root:  # Neo4j's names for a cost-based planner, and for execution in batches
+        arguments.update(planner="COST", runtime="PIPELINED")
     if step.estimated_rows is not None:
         arguments["EstimatedRows"] = float(step.estimated_rows)
     if step.execution is not None:
@@ -77,19 +79,19 @@ def plan_arguments(step: PlanStep) -> dict[str, Any]:
 
 
 def _plan(
-    step: PlanStep, fields: Callable[[PlanStep], dict[str, Any]], name: str
+    step: PlanStep, fields: Callable[[PlanStep, bool], dict[str, Any]], *, is_root: bool = True
 ) -> dict[str, Any]:
-    children = [_plan(child, fields, child.name) for child in step.children]
+    children = [_plan(child, fields, is_root=False) for child in step.children]
     return {
-        "operatorType": name,
-        **fields(step),
+        "operatorType": "ProduceResults" if is_root else step.name,
+        **fields(step, is_root),
         "identifiers": step.variables,
         "children": children,
     }
 
 
-def _query_plan_fields(step: PlanStep) -> dict[str, Any]:
-    fields: dict[str, Any] = {"arguments": plan_arguments(step)}
+def _query_plan_fields(step: PlanStep, is_root: bool) -> dict[str, Any]:
+    fields: dict[str, Any] = {"arguments": plan_arguments(step, is_root)}
     if step.rows is not None:
         fields.update(dbHits=step.scanned or 0, records=step.rows)
         fields.update(time=round((step.time_ms or 0) * 1e6), hasPageCacheStats=False)
@@ -116,7 +118,7 @@ class QueryFormat:
             summary["notifications"] = to_builtins(last.notifications)
         if last and last.plan:
             key = "queryPlan" if last.plan.rows is None else "profiledQueryPlan"
-            summary[key] = _plan(last.plan, _query_plan_fields, "ProduceResults")
+            summary[key] = _plan(last.plan, _query_plan_fields)
         return b"]}" + _members(summary)
 
 
@@ -169,5 +171,5 @@ class TransactionalFormat:
             stats = summary["stats"] = _counters(last)
             stats["relationship_deleted"] = stats.pop("relationships_deleted")  # Neo4j's spelling
         if last and last.plan:
-            summary["plan"] = {"root": _plan(last.plan, plan_arguments, "ProduceResults")}
+            summary["plan"] = {"root": _plan(last.plan, plan_arguments)}
         return b"]" + _members(summary) + b"}"
