@@ -80,6 +80,7 @@ _LOGGED: Final = ("RUN", "BEGIN", "COMMIT")
 
 _DONE: Final = success({})
 _HAS_MORE: Final = success({"has_more": True})
+_CANCELLED: Final = "The transaction has been terminated. The client cancelled the statement"
 
 
 class BoltHandler:
@@ -141,7 +142,7 @@ class BoltHandler:
         """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._has_lasting_effects = False
         """True if a retry of the current transaction would repeat committed changes."""
-        self._cancel_scope = CancelScope(partial(Interrupted, "The client cancelled the statement"))
+        self._cancel_scope = CancelScope(partial(Interrupted, _CANCELLED))
         self._connection_id = f"bolt-{randbits(31)}"
         self._client: ClientInfo | None = None
 
@@ -598,7 +599,7 @@ class BoltHandler:
     def _interruptible(self) -> CancelScope:
         """Raise Interrupted after :meth:`interrupt`. A statement that commits stops itself."""
         if self.session.ignores:
-            raise Interrupted("The client cancelled the statement before it started")
+            raise Interrupted(f"{_CANCELLED} before it started")
         return self._cancel_scope
 
     # Responses.
