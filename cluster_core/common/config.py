@@ -329,6 +329,9 @@ class LimitConfig:
     """A node with more edges than this is deleted in chunks."""
     detach_chunk_keys_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
     """Keys in one such chunk, which is one log entry."""
+    row_order: Literal["any", "created"] = _setting("any", Subject.QUERIES)
+    """For tests: with created, small Cypher scans and hops follow the order of creation. Patterns
+    then bypass the column cache."""
     query_rows_max: int = _setting(10_000, Subject.QUERIES)
     """Maximum rows per page, groups or requested CIDs of a JSON query."""
     query_depth_max: int = _setting(50, Subject.QUERIES)

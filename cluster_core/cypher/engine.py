@@ -154,6 +154,8 @@ async def run_fragment(
     limits: LimitConfig,
 ) -> FragmentAnswer:
     """Run a piece for the coordinator of a statement. Raises CacheFailed without the cache."""
+    if limits.row_order == "created":  # its logical plans differ from the coordinator's
+        return FragmentAnswer("declined")
     try:
         program = await prepare(request.text, limits, functions.database)
     except (CypherError, TooLarge):  # the coordinator has other procedures, or higher limits
@@ -283,7 +285,7 @@ class _QueryProgram:
         self.may_batch = self.in_transactions or (self.access == "write" and starts_with_only_write)
 
     def _rewrite(self, known: Assumptions) -> None:
-        rewrite(self._query, self._info, known)
+        rewrite(self._query, self._info, known, sorts_pages=self.limits.row_order == "any")
         self._answers, self._folder = known.answers, Folder(known.open) if known.open else None
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[PlanBasis, Plan]] = {}
@@ -414,7 +416,7 @@ class _QueryProgram:
         cost = await self._cost_for_cache(store, stats, plan)
         overlaid = await self._overlaid(store, stats, plan) if plan.savings else ()
         view = None if cost is None else await store.columns(cost, plan.properties, run.spend)
-        if view is None and self._may_start_again(store):
+        if view is None and self.limits.row_order == "any" and self._may_start_again(store):
             run.on_pause = Reconsideration(store, plan.properties)
             try:
                 return await self._first_part(plan, run, columns, stream=stream)
@@ -620,6 +622,8 @@ class _QueryProgram:
     ) -> float | None:
         """Return the cost that the cache would save, or None if it should not be tried."""
         if isinstance(store, CachedStore):  # dynamic Cypher shares the view of its caller
+            return None
+        if self.limits.row_order == "created":  # only the store knows that order
             return None
         if not self._query.writes:
             is_wanted = store.wants_columns(plan.cost) or store.wants_overlay(plan.cost)

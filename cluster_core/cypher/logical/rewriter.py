@@ -28,9 +28,12 @@ from cluster_core.cypher.logical.rules import RULES
 __all__ = ["rewrite"]
 
 
-def rewrite(query: Query, info: StatementInfo, known: Assumptions) -> None:
+def rewrite(
+    query: Query, info: StatementInfo, known: Assumptions, *, sorts_pages: bool = True
+) -> None:
     """Rewrite a statement in place, and bring ``info`` up to date."""
-    stabilize_pages(query, info)
+    if sorts_pages:
+        stabilize_pages(query, info)
     follows_write = query.writes and len(query.branches) > 1
     context = Context(info, query, demand_at_end(query), known, follows_write)
     if info.has_guards:

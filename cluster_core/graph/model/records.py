@@ -74,6 +74,7 @@ __all__ = [
     "record_entity",
     "record_kind",
     "record_labels",
+    "record_nonce",
     "record_properties",
     "record_version",
     "split_edge",
@@ -354,6 +355,14 @@ def record_created_at(record: bytes, timestamp: Timestamp) -> Timestamp:
         return timestamp
     created_at: Timestamp = _U64.unpack_from(record, _CREATED_AT)[0]
     return created_at or timestamp
+
+
+def record_nonce(record: bytes) -> bytes:
+    """Return the nonce of a first version."""
+    if record[0] & _WHOLE:
+        return bytes(decode_block(record[BLOCK_OFFSET:])["nonce"])
+    start = _DIGEST_REST.stop if record[0] == VERTEX else 1
+    return record[start : start + NONCE_BYTES]
 
 
 def record_block(record: bytes) -> bytes:

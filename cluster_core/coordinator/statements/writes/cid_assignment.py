@@ -3,6 +3,8 @@
 A new element gets its CID on first use, or else at commit, so its first block usually holds all the
 properties that the transaction sets. An assigned CID never changes. Later changes in the same
 transaction become a second version that replaces the first.
+
+A nonce begins with the temporary id, from which ``reads/creation_order.py`` recovers the order.
 """
 
 from __future__ import annotations

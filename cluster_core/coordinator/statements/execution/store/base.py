@@ -17,6 +17,7 @@ from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigne
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.writes.elements import Elements
+from cluster_core.coordinator.statements.writes.ordered_overlay import OrderedOverlay
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
@@ -75,7 +76,7 @@ class StoreBase:
             self._context.router.cluster_version,
             allowed=writes and snapshot_reader.policy is None,  # a masked record would lose data
         )
-        self._overlay = WriteOverlay(
+        self._overlay = (OrderedOverlay if limits.row_order == "created" else WriteOverlay)(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         )
         self._cids: CidAssigner | None = None

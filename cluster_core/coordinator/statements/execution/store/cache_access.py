@@ -86,6 +86,7 @@ class StoreCacheAccess(StoreReads):
         return (
             saving >= CHANGE_COST * len(self.changes.touched)
             and self.may_cache_prefix
+            and self._context.limits.row_order == "any"
             and not (self.snapshot_reader.will_speculate or self.changes.deleted_hubs)
             and self._context.columns.is_enabled
         )
