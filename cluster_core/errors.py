@@ -169,7 +169,14 @@ class PasswordChangeRequired(Forbidden):
         self,
         detail: str = "You must change your password first: "
         "ALTER CURRENT USER SET PASSWORD FROM 'current password' TO 'new password'",
+        *,
+        may_be_first_user: bool = False,
     ) -> None:
+        if may_be_first_user:
+            detail += (
+                ". On an open server without --stay-open, CREATE USER turns authentication on, "
+                "and its connection continues as the new user"
+            )
         super().__init__(detail)
 
 

@@ -448,6 +448,9 @@ class KeyConfig:
     first_user: tuple[str, str] | None = field(default=None, repr=False)
     """The name and password of the initial administrator. Like ``admin``, it applies only at
     bootstrap, which stores a hash."""
+    stay_open: bool = _setting(False, Subject.SECURITY)
+    """For tests: CREATE USER at this server does not turn authentication on. A cluster that has
+    credentials ignores it."""
     password_cost: int = 14
     """scrypt's N is 2 to this power, for 16 MiB and about 0.2 s. Tests lower it."""
     trusted_ms: int = _setting(60_000, Subject.SECURITY, name="keys_trusted_ms", ge=5_000)

@@ -76,7 +76,7 @@ class Requirements(NamedTuple):
     def authorize(self, principal: Principal, database: str) -> None:
         """Raise Forbidden unless ``principal`` may run the statement on ``database``."""
         if principal.must_change_password and self.command != OWN_PASSWORD:
-            raise PasswordChangeRequired
+            raise PasswordChangeRequired(may_be_first_user="admin" in principal.roles)
         for privilege in self.privileges:
             if not (
                 principal.is_admin if privilege == ADMIN else principal.may(privilege, database)

@@ -10,6 +10,7 @@ from cluster_core.common.types import (
     Digest,
     Timestamp,
 )
+from cluster_core.errors import Unavailable
 from cluster_core.facade.base import FacadeBase
 
 __all__ = ["ApiKeyApi"]
@@ -54,6 +55,13 @@ class ApiKeyApi(FacadeBase):
     def impersonated(self, caller: Principal, name: str) -> Principal | None:
         """Return the present privileges of the user ``name``, if ``caller`` may impersonate it."""
         return self.lifecycle.authentication.logins(may_be_old=False).impersonated(caller, name)
+
+    def is_closed_by_user(self) -> bool:
+        """Return True if the cluster was founded without credentials, and now has only users."""
+        try:
+            return self.lifecycle.authentication.logins(may_be_old=True).is_closed_by_user
+        except Unavailable:  # it has not joined yet
+            return False
 
     async def create_key(
         self,

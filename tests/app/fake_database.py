@@ -408,6 +408,9 @@ class FakeDatabase:
     def impersonated(self, caller: Any, name: str) -> None:
         """It has no users."""
 
+    def is_closed_by_user(self) -> bool:
+        return False
+
     async def key_databases(self) -> dict[str, tuple[str, ...]]:
         return {}
 

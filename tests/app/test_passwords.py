@@ -243,3 +243,17 @@ def test_the_first_user_comes_from_a_variable_or_file_and_is_never_shown(monkeyp
         with pytest.raises(SettingError, match="KOTOBA_AUTH") as raised:
             load_settings(NodeSettings, {})
         assert "secret" not in str(raised.value)
+
+
+async def test_the_refusals_after_a_first_create_user_name_their_cause():
+    cause = "CREATE USER.*--stay-open|--stay-open.*CREATE USER"
+    async with serving(keys=False) as (cluster, address):
+        async with driver_of(cluster, None) as driver, driver.session() as session:
+            await (await session.run(f"CREATE USER ada SET PASSWORD '{PASSWORD}'")).consume()
+            with pytest.raises(ClientError, match=cause):
+                await session.run("DROP USER ada")
+        async with driver_of(cluster, ("neo4j", "any")) as driver:
+            with pytest.raises(AuthError, match=cause):
+                await driver.verify_connectivity()
+        async with httpx.AsyncClient(timeout=60) as http:
+            assert "CREATE USER" in (await http.get(f"http://{address}/v1/status")).text

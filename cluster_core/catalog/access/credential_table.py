@@ -12,6 +12,11 @@ Two invariants hold from the first key or user on:
 - An administrator exists: an active user with the role ``admin``, or an ``admin`` key that does not
   expire. So administrators cannot be locked out.
 - Every request needs credentials. The cluster cannot become open again.
+
+A server with ``stay_open`` stores the users of an open cluster as *inert users*, beside the
+credentials. Only its commands and listings see them: they authenticate nobody, and reach no backup
+or standby. The first credential discards them, since anyone may have created them. Authentication
+never reads the setting, which therefore cannot open a cluster.
 """
 
 from __future__ import annotations
@@ -22,11 +27,12 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster_core.catalog import journal
 from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
 from cluster_core.catalog.access.principals import Principals
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials, User
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
@@ -64,6 +70,7 @@ class Table(msgspec.Struct, array_like=True, frozen=True):
     version: int
     keys: tuple[ApiKey, ...]
     accounts: Accounts = NO_ACCOUNTS
+    inert_users: tuple[User, ...] = ()
 
     @property
     def credentials(self) -> Credentials:
@@ -75,6 +82,8 @@ class _Swap(msgspec.Struct, array_like=True, frozen=True):
 
     version: int
     accounts: Accounts
+    inert_users: tuple[User, ...] | None = None
+    """None leaves them unchanged."""
 
 
 class _Outdated(KotobaError):
@@ -106,6 +115,7 @@ class CredentialTable:
     ) -> None:
         self._meta = meta
         self._trusted_s = config.trusted_ms / 1000
+        self._stay_open = config.stay_open
         self._age_ms = age_ms
         self._cluster_version = cluster_version
         self._founded = Table(0, founded.keys, founded.accounts)
@@ -209,6 +219,30 @@ class CredentialTable:
         self.learn(await self._meta.ask(_NEWEST, self._table.version, deadline))
         return self._table.credentials
 
+    async def listed(self, deadline: float) -> Credentials:
+        """Like :meth:`read`, with the inert users that this server shows. Only for listings."""
+        credentials = await self.read(deadline)
+        return Credentials(credentials.keys, self.listed_accounts)
+
+    @property
+    def stays_open(self) -> bool:
+        """True if a new user would be inert."""
+        return self._stay_open and self._principals.is_open
+
+    @property
+    def listed_accounts(self) -> Accounts:
+        """The accounts of the local copy, as commands and listings see them."""
+        if not self.stays_open:
+            return self._table.accounts
+        inert = Credentials(accounts=Accounts(self._table.inert_users))
+        return self._table.credentials.overlaid(inert).accounts
+
+    @property
+    def is_closed_by_user(self) -> bool:
+        """True if the cluster was founded open, and only users make it require credentials."""
+        table = self._table
+        return self._founded.credentials.is_open and bool(table.accounts.users) and not table.keys
+
     def require_accounts(self) -> None:
         """Raise InvalidRequest while an older server, which would drop accounts, is a member."""
         feature = "a user, a role or a key that is limited to databases"
@@ -230,8 +264,14 @@ class CredentialTable:
             while True:
                 before = await self.read(deadline)
                 swap = _Swap(self._table.version, change(before))
-                if swap.accounts == before.accounts:
+                if swap.accounts == self.listed_accounts:
                     return False
+                if self.stays_open and (swap.accounts.users or self._table.inert_users):
+                    feature = "a user on a server that stays open"
+                    versions.require_version(self._cluster_version(), versions.INERT_USERS, feature)
+                    swap = _Swap(
+                        swap.version, replace(swap.accounts, users=()), swap.accounts.users
+                    )
                 if swap.accounts.has_rules and not before.accounts.has_rules:
                     feature = "DENY, IMPERSONATE or a privilege on a part of a graph"
                     versions.require_version(self._cluster_version(), versions.ROLE_RULES, feature)
@@ -254,14 +294,21 @@ class CredentialTable:
                 raise _Outdated("the credentials have changed")
             after = Credentials(table.keys, swap.accounts)
             _require_allowed(table.credentials, after)
+            if swap.inert_users:
+                before = replace(table.accounts, users=table.inert_users)
+                _require_room(before, replace(swap.accounts, users=swap.inert_users))
             return None, after
 
         try:
-            return (await self.commit(swapped))[1]
+            return (await self.commit(swapped, swap.inert_users))[1]
         except _Outdated:
             return None
 
-    async def commit(self, change: Callable[[Table], tuple[T, Credentials]]) -> tuple[T, Table]:
+    async def commit(
+        self,
+        change: Callable[[Table], tuple[T, Credentials]],
+        inert_users: tuple[User, ...] | None = None,
+    ) -> tuple[T, Table]:
         """Propose ``change``, which returns a result and the new credentials."""
         replica, evaluation = self._meta.leading()
         before = self._newest(evaluation)
@@ -272,7 +319,7 @@ class CredentialTable:
             await confirm(replica)
             raise
         draft = self._meta.draft(replica)
-        table = _write(draft, evaluation, before, after)
+        table = _write(draft, evaluation, before, after, inert_users)
         await self._meta.propose(replica, draft)
         return result, table
 
@@ -360,8 +407,12 @@ def _require_allowed(before: Credentials, after: Credentials) -> None:
             "This would leave the cluster without an administrator. First give another active "
             "user the role admin, or create an admin key that does not expire"
         )
-    size = size_of(after.accounts)
-    if size > ACCOUNTS_BYTES_MAX and size > size_of(before.accounts):
+    _require_room(before.accounts, after.accounts)
+
+
+def _require_room(before: Accounts, after: Accounts) -> None:
+    size = size_of(after)
+    if size > ACCOUNTS_BYTES_MAX and size > size_of(before):
         raise TooLarge(
             f"Users, roles and grants may take at most {ACCOUNTS_BYTES_MAX} bytes; drop some",
             limit=ACCOUNTS_BYTES_MAX,
@@ -384,8 +435,15 @@ def _require_borrowed_unchanged(evaluation: Evaluation, before: Accounts, after:
         )
 
 
-def _write(draft: Draft, evaluation: Evaluation, before: Table, after: Credentials) -> Table:
-    table = Table(before.version + 1, after.keys, after.accounts)
+def _write(
+    draft: Draft,
+    evaluation: Evaluation,
+    before: Table,
+    after: Credentials,
+    inert_users: tuple[User, ...] | None = None,
+) -> Table:
+    inert = before.inert_users if inert_users is None else inert_users
+    table = Table(before.version + 1, after.keys, after.accounts, inert if after.is_open else ())
     draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
     labels = set(before.credentials.labels())
     added = tuple(label for label in after.labels() if label not in labels)

@@ -135,6 +135,10 @@ class Logins:
         """Return the user ``name`` if ``caller`` may impersonate it."""
         return self._table.principals(may_be_old=False).impersonated(caller, name)
 
+    @property
+    def is_closed_by_user(self) -> bool:
+        return self._table.is_closed_by_user
+
     def _fingerprint(self, name: str, password: str, stored: PasswordHash) -> bytes:
         text = f"{len(name)}:{name}{password}".encode(errors="surrogatepass")
         return blake2b(text, key=self._secret, salt=stored.salt, digest_size=32).digest()

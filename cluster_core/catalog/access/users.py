@@ -143,7 +143,7 @@ class Users:
 
     async def users(self, deadline: float) -> list[User]:
         """Return all users, by name."""
-        accounts = (await self._table.read(deadline)).accounts
+        accounts = (await self._table.listed(deadline)).accounts
         return sorted(accounts.users, key=lambda user: user.name)
 
     async def roles(self, deadline: float) -> list[UserRole]:
@@ -166,7 +166,7 @@ class Users:
         or_replace: bool = False,
         client: ClientInfo | None = None,
     ) -> bool:
-        """Create a user without roles. The first user of an open cluster gets ``admin``."""
+        """Create a user without roles. A user that turns authentication on gets ``admin``."""
         _require_user_name(name)
         home = None if home is None else _database_name(home)
         hashed = await self._hash(password, client)
@@ -176,7 +176,7 @@ class Users:
 
         def create(draft: _Draft) -> None:
             nonlocal is_first
-            is_first = draft.is_open
+            is_first = draft.is_open and not self._table.stays_open
             if is_first and is_suspended:
                 raise InvalidRequest("The first user turns authentication on, so must be active")
             if or_replace:
@@ -192,6 +192,8 @@ class Users:
             log.warning("the first user, %s, is an admin; requests now need credentials", name)
             if client is not None and client.principal is UNRESTRICTED:
                 self._continue_as(client, name, hashed)
+        elif is_changed and self._table.stays_open:
+            log.warning("the user %s protects nothing, because this server stays open", name)
         return is_changed
 
     async def alter_user(
@@ -426,7 +428,7 @@ class Users:
 
     async def _change(self, edit: Callable[[_Draft], None], deadline: float) -> bool:
         def edited(before: Credentials) -> Accounts:
-            accounts = before.accounts
+            accounts = self._table.listed_accounts
             users = {user.name: user for user in accounts.users}
             draft = _Draft(users, accounts.roles_by_name(), before.is_open)
             edit(draft)

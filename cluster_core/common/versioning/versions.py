@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 READ_COMMITTED: Final = 12
 """A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
 
+INERT_USERS: Final = 12
+"""The users of a cluster that stays open, which an older leader would drop."""
+
 ROLE_RULES: Final = 12
 """``UserRole.rules`` and ``impersonates``, which an older server would ignore and drop."""
 

@@ -49,7 +49,7 @@ def _roles_of(user: User) -> list[str]:
 
 async def _credentials(request: Request) -> Credentials:
     """Read the table at the leader, so that a listing shows every earlier command."""
-    return await request.catalog.credentials.read(request.deadline)
+    return await request.catalog.credentials.listed(request.deadline)
 
 
 def _sorted_users(accounts: Accounts) -> list[User]:

@@ -48,6 +48,10 @@ AUTHORIZATION_BYTES_MAX: Final = TOKEN_BYTES_MAX * 3 // 2
 """Fits the longest name with a token as its password, in Base64."""
 _NAME_LENGTH_MAX: Final = 64
 _WRONG_PASSWORD: Final = "The user name, password or API key is wrong, or the user is suspended"
+_CLOSED_BY_USER: Final = (
+    ". This cluster was open until its first user turned authentication on, as CREATE USER does "
+    "on a server without --stay-open"
+)
 _TOO_LONG: Final = f"The credentials are too long: a token may have {TOKEN_BYTES_MAX} bytes"
 _EXPOSED_WHILE_OPEN: Final = (
     "This cluster has no API keys yet, nor users, and other machines can reach this "
@@ -132,7 +136,7 @@ class Authenticator:
         is_bearer = digest is not None
         if digest is None:
             if (basic := _basic_credentials(authorization)) is None:
-                raise _no_credentials(scope)
+                raise _no_credentials(scope, self._cause())
             self._require_own_page(scope)
             digest = digest_of(basic[1].strip())
             if identity := self._database.authenticate_key(digest, may_be_old=need.may_be_old):
@@ -155,7 +159,7 @@ class Authenticator:
         secret = _bearer_secret(authorization) if basic is None else basic[1].strip()
         if not is_token(secret):
             if not await self._try_password(basic, scope, need):
-                raise Unauthorized(_WRONG_PASSWORD)
+                raise Unauthorized(_WRONG_PASSWORD + self._cause())
             return
         try:
             scope["state"]["token"] = await self._verify(secret)
@@ -163,6 +167,10 @@ class Authenticator:
             may_be_password = len(secret) <= PASSWORD_LENGTH_MAX
             if not (may_be_password and await self._try_password(basic, scope, need)):
                 raise
+
+    def _cause(self) -> str:
+        """Explain a refusal that may surprise. It is the same for every name and password."""
+        return _CLOSED_BY_USER if self._database.is_closed_by_user() else ""
 
     async def _try_password(self, basic: tuple[str, str] | None, scope: Scope, need: Need) -> bool:
         if basic is None:
@@ -237,10 +245,10 @@ def _authorization_of(scope: Scope) -> bytes:
     return b"" if given is None or len(given) > AUTHORIZATION_BYTES_MAX else given
 
 
-def _no_credentials(scope: Scope) -> Unauthorized:
+def _no_credentials(scope: Scope, cause: str) -> Unauthorized:
     if len(dict(scope["headers"]).get(b"authorization", b"")) > AUTHORIZATION_BYTES_MAX:
         return TokenRefused(_TOO_LONG)
-    return Unauthorized("An API key or a password is needed in the Authorization header")
+    return Unauthorized(f"An API key or a password is needed in the Authorization header{cause}")
 
 
 def _bearer_secret(authorization: bytes) -> str:

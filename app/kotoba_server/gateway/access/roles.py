@@ -229,7 +229,7 @@ def is_data_request(scope: Scope, need: Need) -> bool:
 def authorize(identity: Principal, need: Need, database: str) -> None:
     """Raise Forbidden unless ``identity`` meets ``need`` in ``database``."""
     if identity.must_change_password and need is not SIGNED_IN:
-        raise PasswordChangeRequired
+        raise PasswordChangeRequired(may_be_first_user="admin" in identity.roles)
     if need is ADMIN and not identity.is_admin:
         raise _refusal(identity, "admin", "the role admin")
     if need is WATCH_ALL and not identity.sees_all:
