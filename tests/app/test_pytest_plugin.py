@@ -142,3 +142,13 @@ def test_the_variables_of_a_server_allow_files(tmp_path, monkeypatch):
         database.cypher("LOAD CSV FROM 'file:///people.csv' AS row CREATE ({name: row[0]})")
         database.cypher("CALL apoc.export.json.all('all.json', {})")
     assert "Ada" in (tmp_path / "all.json").read_text()
+
+
+@pytest.mark.full
+def test_variables_keep_it_open_and_its_rows_in_order(monkeypatch):
+    monkeypatch.setenv("KOTOBA_STAY_OPEN", "true")
+    monkeypatch.setenv("KOTOBA_ROW_ORDER", "created")
+    with closing(Servers()) as servers, servers.database() as database:
+        database.cypher("CREATE USER ada SET PASSWORD 'battery staple'")
+        database.cypher("UNWIND range(0, 9) AS i CREATE ({i: i})")
+        assert database.cypher("MATCH (n) RETURN n.i AS i") == [{"i": i} for i in range(10)]

@@ -1,4 +1,4 @@
-"""Options and help of ``kotoba-cluster``: a server, ``dev``, ``certs`` and ``demo``."""
+"""Options and help of ``kotoba-cluster``: a server, ``dev``, ``test``, ``certs`` and ``demo``."""
 
 from __future__ import annotations
 
@@ -183,6 +183,28 @@ def _dev(
     if query_log_dir is not None:
         settings["query_log_dir"] = query_log_dir.absolute()
     dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
+
+
+@server_app.command("test")
+def _test(
+    address: Annotated[
+        str | None, typer.Option(help="Address for HTTP. Default: 127.0.0.1:8080.")
+    ] = None,
+    bolt_address: Annotated[
+        str, typer.Option(help="Address for Bolt.", envvar="KOTOBA_BOLT_ADDRESS")
+    ] = "127.0.0.1:7687",
+    insecure: Annotated[
+        bool, typer.Option("--insecure", help="Allow addresses that other machines reach.")
+    ] = False,
+) -> None:
+    """Start one server for a test suite; its data ends with it.
+
+    It has one partition, --stay-open and --row-order=created. Variables such as KOTOBA_AUTH set
+    other options.
+    """
+    from kotoba_server.cli.commands.throwaway import serve_for_tests
+
+    serve_for_tests(address, bolt_address, insecure=insecure)
 
 
 @server_app.command("certs")

@@ -17,23 +17,36 @@ import sys
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
+
+from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig, ImportConfig
+from cluster_core.common.config import ClusterConfig, ImportConfig, KeyConfig, LimitConfig
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import CannotListen
 from cluster_core.topology.membership import bootstrap
 from kotoba_server.bolt.connection import BoltConnection
+from kotoba_server.client_settings import PREFIX
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.main import create_app
 from kotoba_server.logs import configure_logs
 from kotoba_server.peers.transport import HttpTransport
+from kotoba_server.settings import load_settings
 
 __all__ = ["main"]
 
 _ATTEMPTS: Final = 5
 """Another process may take a free port before it is bound."""
+
+
+class _Options(BaseSettings):
+    """The server settings that a test suite may choose by variables."""
+
+    model_config = SettingsConfigDict(env_prefix=PREFIX, env_ignore_empty=True)
+
+    stay_open: bool = False
+    row_order: Literal["any", "created"] = "any"
 
 
 def _folder(variable: str) -> str | None:
@@ -46,7 +59,9 @@ async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, st
     files = ImportConfig(
         folder=_folder("KOTOBA_IMPORT_DIR"), export_folder=_folder("KOTOBA_EXPORT_DIR")
     )
-    config = ClusterConfig(partition_count=1, imports=files)
+    options = load_settings(_Options, {})
+    keys, limits = KeyConfig(stay_open=options.stay_open), LimitConfig(row_order=options.row_order)
+    config = ClusterConfig(partition_count=1, imports=files, keys=keys, limits=limits)
     cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
     transport.app = gateway = create_app(cluster)
     try:
