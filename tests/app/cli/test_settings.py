@@ -135,6 +135,8 @@ def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) ->
         "role": "witness",
         "bolt_read_consistency": "read_your_writes",
         "lock_waits": "hold",
+        "row_order": "created",
+        "stay_open": True,
         "isolation": "read-committed",
         "backup_targets": ("/backups",),
         "consistency_check_share": 0.5,

@@ -58,7 +58,6 @@ async def test_events_have_states_keys_and_ends(node, history):
     assert numbers == (0, 1, 2, 0, 0, 0, 1)
     assert [transactions.count(number) for number in sorted(set(transactions))] == [3, 1, 1, 2]
     assert list(ids) == sorted(set(ids))
-    assert metadata[0]["executingUser"] is None
     assert {type(metadata[0][key]) for key in ("serverId", "connectionType", "databaseId")} == {str}
     assert metadata[0]["authenticatedUser"] == metadata[0]["executingUser"] == ""
     assert events[3]["state"] == {
