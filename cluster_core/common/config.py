@@ -330,8 +330,8 @@ class LimitConfig:
     detach_chunk_keys_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
     """Keys in one such chunk, which is one log entry."""
     row_order: Literal["any", "created"] = _setting("any", Subject.QUERIES)
-    """For tests: with created, small Cypher scans and hops follow the order of creation. Patterns
-    then bypass the column cache."""
+    """For tests: with created, small Cypher scans and hops are sorted by creation, as on a fresh
+    Neo4j. Patterns then bypass the column cache."""
     query_rows_max: int = _setting(10_000, Subject.QUERIES)
     """Maximum rows per page, groups or requested CIDs of a JSON query."""
     query_depth_max: int = _setting(50, Subject.QUERIES)

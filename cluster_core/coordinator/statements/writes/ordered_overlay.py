@@ -1,8 +1,14 @@
 """Ordered overlay: the reads of a server with ``row_order="created"``.
 
 Tests that were written for Neo4j often rely on the order in which a fresh store returns rows. This
-overlay sorts small reads into that order, the transaction's own writes included. The operators on
-the store preserve it, so the engine only has to avoid the column cache and the sorting of pages.
+overlay sorts small reads into that order, as Neo4j Community 5.26 has it:
+
+1. The elements that the transaction has created come first.
+2. Scans and lookups list the stored ones oldest first.
+3. Hops list them newest first, because Neo4j prepends to a node's chain of relationships.
+
+The operators on the store preserve the order, so the engine only has to avoid the column cache and
+the sorting of pages.
 
 A read is sorted by its size alone, whatever the ``LIMIT``, so all pages cut the same order.
 """
@@ -18,7 +24,6 @@ from operator import attrgetter
 from typing import Final, NamedTuple, TypeVar, cast
 
 from cluster_core.common.types import ID_BYTES, EntityId
-from cluster_core.coordinator.statements.reads.creation_order import Rank
 from cluster_core.coordinator.statements.writes.elements import weight_of_all
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.store import Links, Search
@@ -35,8 +40,6 @@ SORTED_MAX: Final = 2_000
 """A read of more elements keeps the order of the store."""
 _HELD_WEIGHT_MAX: Final = 100_000
 """So does a scan whose properties take the memory of this many elements."""
-_UNCOMMITTED: Final = 1 << 64
-"""Above all timestamps."""
 
 _Address = tuple[EntityId, EntityId]
 """The ids of an element and of its source. A node is its own source."""
@@ -106,7 +109,9 @@ class OrderedOverlay(WriteOverlay):
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
-        return await self._sorted(await super().between(pairs, types), _address_of)
+        return await self._sorted(
+            await super().between(pairs, types), _address_of, newest_first=True
+        )
 
     async def expand(
         self,
@@ -138,7 +143,9 @@ class OrderedOverlay(WriteOverlay):
             types = links.types or repeat("")
             for hop in map(_Hop, nears, links.fars, links.edges, types, repeat(links.outward)):
                 by_node.setdefault(hop.near, []).append(hop)
-        lists = await self._sorted(list(filter(None, map(by_node.get, nodes))), _Hop.address)
+        lists = await self._sorted(
+            list(filter(None, map(by_node.get, nodes))), _Hop.address, newest_first=True
+        )
         result = []
         for outward, hops in groupby(chain.from_iterable(lists), attrgetter("outward")):
             starts, fars, edges, names, _ = map(list, zip(*hops, strict=True))
@@ -150,19 +157,25 @@ class OrderedOverlay(WriteOverlay):
         return result
 
     async def _sorted(
-        self, groups: list[list[T]], address_of: Callable[[T], _Address]
+        self,
+        groups: list[list[T]],
+        address_of: Callable[[T], _Address],
+        *,
+        newest_first: bool = False,
     ) -> list[list[T]]:
         """Sort each group by creation. A list may occur several times, and is not changed."""
         unsorted = {id(group): group for group in groups if len(group) > 1}
         if not 0 < sum(map(len, unsorted.values())) <= SORTED_MAX:
             return groups
-        addresses = map(address_of, chain.from_iterable(unsorted.values()))
-        ranks: dict[_Address, Rank] = {key: (_UNCOMMITTED, key[0]) for key in addresses}
-        if stored := [address for address in ranks if len(address[0]) == ID_BYTES]:
+        addresses = sorted(set(map(address_of, chain.from_iterable(unsorted.values()))))
+        own = [address for address in addresses if len(address[0]) != ID_BYTES]
+        if stored := [address for address in addresses if len(address[0]) == ID_BYTES]:
             ids, sources = zip(*stored, strict=True)
-            ranks.update(zip(stored, await self._snapshot_reader.ranks(ids, sources), strict=True))
+            ranks = dict(zip(stored, await self._snapshot_reader.ranks(ids, sources), strict=True))
+            stored.sort(key=ranks.__getitem__, reverse=newest_first)
+        places = dict(zip(own + stored, count()))
         ordered = {
-            key: sorted(group, key=lambda item: ranks[address_of(item)])
+            key: sorted(group, key=lambda item: places[address_of(item)])
             for key, group in unsorted.items()
         }
         return [ordered.get(id(group), group) for group in groups]

@@ -25,6 +25,10 @@ READS = (
 )
 
 
+def stored_order(read, created):
+    return list(reversed(created) if read == HOP else created)
+
+
 async def add(cluster, first, last):
     await cluster.execute_cypher(ADD, {"first": first, "last": last})
 
@@ -40,12 +44,13 @@ async def test_the_order_outlasts_updates_and_includes_own_writes(config):
         await add(cluster, 6, 11)
         await values(cluster, "MATCH ()-[r]->(s) WHERE s.i % 3 = 0 SET r.x = 1, s.x = 1")
         for read in READS:
-            assert await values(cluster, read) == list(range(12)), read
+            assert await values(cluster, read) == stored_order(read, range(12)), read
         transaction = cluster.begin_cypher()
         await transaction.run(ADD, {"first": 12, "last": 15})
         await transaction.run("MATCH ()-[r]->(s {i: 1}) SET r.x = 2, s.x = 2")
         for read in READS:
-            assert (await transaction.run(read)).rows == [[i] for i in range(16)], read
+            expected = [12, 13, 14, 15, *stored_order(read, range(12))]
+            assert (await transaction.run(read)).rows == [[i] for i in expected], read
         await transaction.commit()
 
 
@@ -55,7 +60,7 @@ async def test_costly_and_frequent_reads_keep_the_order_after_a_restart(tmp_path
         await add(cluster, 0, 599)
     async with started(ORDERED, tmp_path) as cluster:
         for read in (*READS, *[HOP] * 25):
-            assert await values(cluster, read) == list(range(600)), read
+            assert await values(cluster, read) == stored_order(read, range(600)), read
 
 
 @pytest.mark.slow
@@ -99,4 +104,5 @@ async def test_a_restricted_user_gets_the_visible_rows_in_order():
         await values(cluster, "MATCH (s:Step) WHERE s.i % 2 = 1 SET s:Secret")
         client = client_of(denying(("traverse", "nodes", "Secret")))
         for read in READS:
-            assert await values(cluster, read, client=client) == [0, 2, 4, 6, 8], read
+            found = await values(cluster, read, client=client)
+            assert found == stored_order(read, [0, 2, 4, 6, 8]), read
