@@ -48,6 +48,9 @@ class NotLoaded(Exception):
     The evaluator loads it and retries. This is control flow, and never reaches a client.
     """
 
+    within: Datum = None
+    """A value that is being read in full. Loading all of it saves a retry for each element."""
+
     def __init__(self, element: Element) -> None:
         super().__init__(element)
         self.element: Final = element

@@ -13,7 +13,7 @@ from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.collections import distinct
-from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
+from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of, reading_all
 from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
@@ -23,7 +23,7 @@ from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relatio
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
 
-__all__ = ["TABLE", "JsonWriter", "kind_name", "type_name"]
+__all__ = ["TABLE", "JsonWriter", "kind_name", "to_list", "type_name"]
 
 _TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
 _FORMATTED_BYTES: Final = 16 * ITEM_BYTES
@@ -77,11 +77,11 @@ class JsonWriter:
         if kind is dict:
             return {key: self._plain(item) for key, item in value.items()}
         if kind is Path:
-            return self._plain(_to_list(value))
+            return self._plain(to_list(value))
         if kind is bytes:
             self._size += ITEM_BYTES * len(value)
             require_room(self._size)
-            return _to_list(value)
+            return to_list(value)
         if isinstance(value, Element):
             return self._element(value)
         self._size += _FORMATTED_BYTES
@@ -127,7 +127,7 @@ def _properties(value: Datum, keys: Datum = None) -> Datum:
     return {key: entries[key] for key in items_of(keys, str, NoneType) if key in entries}
 
 
-def _to_list(value: Datum) -> list[Datum]:
+def to_list(value: Datum) -> list[Datum]:
     """A path lists its nodes and relationships in turn. Bytes are signed, as in Java."""
     if type(value) is Path:
         steps = zip(value.relationships, value.nodes[1:], strict=True)
@@ -145,7 +145,7 @@ TABLE: Final = (
     apoc("create.uuid() STRING", random_uuid, "Returns a UUID.", needs_context=True, random=True),
     _with_null(
         "convert.toJson(value ANY) STRING",
-        lambda context, value: JsonWriter(context).text(value),
+        lambda context, value: reading_all(JsonWriter(context).text, value),
         "Formats a value as JSON.",
         needs_context=True,
     ),
@@ -160,10 +160,10 @@ TABLE: Final = (
         for name, wanted in (("MAP", dict), ("LIST", list))
     ),
     apoc("convert.toMap(map ANY) MAP", _to_map, "Returns a map, or an element's properties."),
-    apoc("convert.toList(list ANY) LIST", _to_list, "Puts a value that is not a list in one."),
+    apoc("convert.toList(list ANY) LIST", to_list, "Puts a value that is not a list in one."),
     apoc(
         "convert.toSet(list ANY) LIST",
-        lambda value: distinct(_to_list(value)),
+        lambda value: distinct(to_list(value)),
         "Converts to a list without duplicates.",
     ),
     apoc(

@@ -11,9 +11,9 @@ from typing import Final
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.functions.signatures import Function, defaults_of, literals
-from cluster_core.cypher.values import Datum, Element, Kind, kind_of
+from cluster_core.cypher.values import Datum, Element, Kind, NotLoaded, kind_of
 
-__all__ = ["apoc", "entries_of", "items_of", "to_boolean"]
+__all__ = ["apoc", "entries_of", "items_of", "reading_all", "to_boolean"]
 
 _KEYED: Final = Kind.MAP | Kind.ELEMENT
 _FALSE_TEXTS: Final = ("", "0", "false", "no")
@@ -80,6 +80,15 @@ def items_of(items: Datum, *types: type) -> list[Datum]:
                 f"this list cannot contain {'null' if item is None else kind_of(item)}"
             )
     return items or []
+
+
+def reading_all(read: Callable[[Datum], str], value: Datum) -> str:
+    """Return ``read(value)``, which reads all its elements and the ends of its relationships."""
+    try:
+        return read(value)
+    except NotLoaded as missing:
+        missing.within = value
+        raise
 
 
 def to_boolean(value: Datum) -> bool:

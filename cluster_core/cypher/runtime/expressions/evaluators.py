@@ -34,12 +34,13 @@ from cluster_core.cypher.runtime.context import (
     ExecutionContext,
     Row,
     Rows,
+    elements_in,
 )
 from cluster_core.cypher.runtime.expressions.closures import ERROR_WORK, Closure
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
-from cluster_core.cypher.values import Datum, Element, NotLoaded
+from cluster_core.cypher.values import Datum, Element, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
 
 KERNEL_ROWS_MIN: Final = 64
@@ -215,12 +216,15 @@ class Plain(Evaluator):
         await run.load(unloaded.values())
         await run.spend(READ_WORK)
         still: dict[int, Element] = {}
+        others: list[Element] = []
         for index, element in unloaded.items():
             run.draws.clear()
             try:
                 value = values[index] = self.closure(rows[index], run)
             except NotLoaded as missing:
                 value, still[index] = None, missing.element
+                if missing.within is not None:
+                    others += _with_ends(missing.within)
             except SlowMatch as slow:
                 again = partial(self.closure, rows[index], run)
                 value = values[index] = await run.resumed(again, slow.job)
@@ -230,7 +234,19 @@ class Plain(Evaluator):
             run.work += 2 + self.size // 4
             if run.work > PAUSE_AFTER:
                 await run.pause()
+            if len(others) > BATCH:
+                await run.load(others)
+                others.clear()
+        if others:
+            await run.load(others)
         return still
+
+
+def _with_ends(value: Datum) -> list[Element]:
+    """Return the elements in a value, and the ends of its relationships."""
+    elements = list(elements_in(value))
+    hops = [element for element in elements if isinstance(element, Relationship)]
+    return [*elements, *(end for hop in hops for end in (hop.source, hop.target))]
 
 
 @dataclass(frozen=True, slots=True)
