@@ -22,7 +22,16 @@ from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["FUNCTIONS", "STATISTICS", "TABLE", "binding", "inside", "prefixed", "results"]
+__all__ = [
+    "FUNCTIONS",
+    "STATISTICS",
+    "TABLE",
+    "binding",
+    "changes_since",
+    "inside",
+    "prefixed",
+    "results",
+]
 
 STATISTICS: Final = {
     "nodesCreated": "nodes_created",
@@ -37,6 +46,13 @@ STATISTICS: Final = {
 _SCHEMA_STATISTICS: Final = (
     *("constraintsAdded", "constraintsRemoved", "indexesAdded", "indexesRemoved"),
 )
+
+
+def changes_since(call: Invocation, before: dict[str, int]) -> dict[str, int]:
+    """Return APOC's statistics of the writes since the store's counters were ``before``."""
+    after = call.store.counters()
+    changes = {name: after[field] - before[field] for name, field in STATISTICS.items()}
+    return changes | dict.fromkeys(_SCHEMA_STATISTICS, 0)
 
 
 @contextmanager
@@ -155,10 +171,8 @@ async def _run_many(call: Invocation, script: Datum, parameters: Datum, config: 
                 yield list(enumerate(maps, count))
                 count += len(part.rows)
         if flag_option(config, "statistics", True):
-            after, elapsed_ms = store.counters(), int(1000 * (store.steady_s() - begin_s))
-            changes = {name: after[field] - before[field] for name, field in STATISTICS.items()}
-            changes |= dict.fromkeys(_SCHEMA_STATISTICS, 0)
-            yield [[-1, {"rows": count, "time": elapsed_ms, **changes}]]
+            elapsed_ms = int(1000 * (store.steady_s() - begin_s))
+            yield [[-1, {"rows": count, "time": elapsed_ms, **changes_since(call, before)}]]
 
 
 async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, many: bool) -> Records:

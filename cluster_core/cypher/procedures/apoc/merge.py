@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.apoc.dynamic import changes_since
 from cluster_core.cypher.procedures.arguments import present, storable, strings
-from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
+from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
 from cluster_core.cypher.property_values import equals_nothing
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node
@@ -39,14 +41,14 @@ def _lookup(labels: Datum, identity: Datum) -> tuple[tuple[str, ...], tuple[str,
 
 async def _node(
     call: Invocation, labels: Datum, given: Datum, on_create: Datum, on_match: Datum
-) -> Pages:
+) -> Records:
     identity = await _identity(call, given)
     labels, names = _lookup(labels, identity)
     (matches,) = await call.store.seek(labels, names, [[identity[name] for name in names]])
     await _update(call, matches, on_match)
     if not matches:
         matches = [call.store.create_node(labels, identity | await storable(call, on_create))]
-    yield [[node] for node in matches]
+    return [[node] for node in matches]
 
 
 async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> None:
@@ -58,7 +60,7 @@ async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> None:
         await store.seek(labels, names, values)
 
 
-async def _relationship(call: Invocation, *arguments: Datum) -> Pages:
+async def _relationship(call: Invocation, *arguments: Datum) -> Records:
     source, type_, given, on_create, target, on_match = arguments
     identity, type_ = await _identity(call, given), present(type_, "relType")
     ends = present(source, "startNode"), present(target, "endNode")
@@ -73,7 +75,7 @@ async def _relationship(call: Invocation, *arguments: Datum) -> Pages:
     if not matches:
         properties = identity | await storable(call, on_create)
         matches = [call.store.create_relationship(type_, *ends, properties)]
-    yield [[relationship] for relationship in matches]
+    return [[relationship] for relationship in matches]
 
 
 async def _prefetch_relationships(store: Store, calls: list[list[Datum]]) -> None:
@@ -85,9 +87,20 @@ async def _prefetch_relationships(store: Store, calls: list[list[Datum]]) -> Non
         await store.between(pairs, (type_,))
 
 
+def _with_statistics(plain: Procedure, merge: Callable[..., Awaitable[Records]]) -> Procedure:
+    async def counted(call: Invocation, *arguments: Datum) -> Records:
+        before = call.store.counters()
+        records = await merge(call, *arguments)
+        changes = changes_since(call, before)
+        return ([changes, *record] for record in records)
+
+    gives = {"stats": Kind.MAP, **plain.gives}
+    return replace(plain, name=f"{plain.name}WithStats", gives=gives, body=counted)
+
+
 _M: Final = Kind.MAP
 
-TABLE: Final = (
+_PLAIN: Final = (
     built_in(
         "apoc.merge.node",
         {"labels": Kind.LIST, "identProps": _M, "onCreateProps": _M, "onMatchProps": _M},
@@ -116,4 +129,10 @@ TABLE: Final = (
         writes=True,
         prefetch=_prefetch_relationships,
     ),
+)
+
+TABLE: Final = tuple(
+    replace(procedure, name=procedure.name + suffix)
+    for procedure in (*_PLAIN, *map(_with_statistics, _PLAIN, (_node, _relationship)))
+    for suffix in ("", ".eager")  # every procedure that writes is eager
 )
