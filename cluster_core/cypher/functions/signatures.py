@@ -186,3 +186,5 @@ class Aggregate(Signature):
     start: Callable[[], Accumulator]
     holds_values: bool = False
     """Its memory grows with the number of rows, as for any aggregate with ``DISTINCT``."""
+    selects_values: bool = False
+    """Its accumulator is a ``Selection``, which reports its own memory."""

@@ -247,6 +247,31 @@ class _Accumulators(State):
                 yield
 
 
+class _Selections(_Accumulators):
+    """One ``Selection`` per group. Only the values that it retains count as memory."""
+
+    async def _add_runs(self, groups: Array, vector: Vector, others: list[Datum]) -> None:
+        await self._select(groups, ((value, *others) for value in vector.values()))
+
+    async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
+        await self._select(groups, zip(*(vector.values() for vector in arguments), strict=True))
+
+    async def _select(self, groups: Array, rows: Iterator[tuple[Datum, ...]]) -> None:
+        run = self._run
+        for group, values in zip(groups.tolist(), rows, strict=True):
+            await run.spend(2)
+            if values[0] is None:
+                continue
+            for value in values:
+                if type(value) in BULKY:
+                    run.examine(value)
+            selection = self._of(group, values[0])
+            selection.measure, before = run.held, selection.size_bytes
+            selection.add(*values)
+            if selection.size_bytes != before:
+                self._keep(selection.size_bytes - before)
+
+
 class _Numeric(_Accumulators):
     """Keeps a value and a count per group in arrays, while the vectors have one numeric type."""
 
@@ -485,4 +510,6 @@ def state_of(function: Aggregate, start: int, run: ExecutionContext, keep: Keep)
     """Return an empty state. ``start`` is the call's offset in the text, for its errors."""
     if function.name == "count":
         return Counts(run, keep)
+    if function.selects_values:
+        return _Selections(run, keep, function, start)
     return _STATES.get(function.name, _Accumulators)(run, keep, function, start)
