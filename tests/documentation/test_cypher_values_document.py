@@ -8,6 +8,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT
 from tests.tck.notation import canonical, read
@@ -34,8 +35,9 @@ def test_all_of_gds_is_documented() -> None:
 def test_all_of_apoc_is_documented() -> None:
     """A name stands in full, or without its namespace in the row or item of that namespace."""
     entries = re.split(r"\n(?=[-|\n])", PROCEDURES_TEXT)
-    for name in (*PROCEDURES, *(each.name for each in FUNCTIONS.values())):
-        space, _, own = name.rpartition(".")
+    functions = FUNCTIONS | GRAPH_FUNCTIONS | ALL_AGGREGATES
+    for name in (*PROCEDURES, *(each.name for each in functions.values())):
+        space, _, own = name.removesuffix(".eager").rpartition(".")
         if name.startswith("apoc."):
             assert any(space in it and re.search(rf"\b{own}\b", it) for it in entries), name
 

@@ -26,14 +26,14 @@ from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.model.temporal import Duration
 
-__all__ = ["PHASES", "PHASE_AGGREGATES", "TABLE"]
+__all__ = ["PHASES", "PHASE_AGGREGATES", "TABLE", "number_of"]
 
 _SORTED_MAX: Final = 5_000
 """A percentile of more numbers is found by selection, in linear time."""
 _EXACT_MAX: Final = 2**53
 
 
-def _number(value: Datum) -> float:
+def number_of(value: Datum) -> float:
     if type(value) is not int and type(value) is not float:
         raise type_error(f"this aggregate takes numbers, not {kind_of(value)}")
     return value
@@ -70,7 +70,7 @@ class _Sum(Accumulator):
                 raise type_error(f"durations cannot be summed with {kind_of(value)}")
             self._total = add(self._total, value) if self._count else value
         else:
-            self._total += _number(value)
+            self._total += number_of(value)
         self._count += 1
 
     def state(self) -> list[Datum]:
@@ -180,13 +180,13 @@ class _Deviation(Accumulator):
 
     def add(self, value: Datum, /, *_: Datum) -> None:
         if value is not None:
-            distance = _number(value) - self._mean
+            distance = number_of(value) - self._mean
             self._count += 1
             self._mean += distance / self._count
             self._squares += distance * (value - self._mean)
 
     def add_all(self, values: list[Datum], /, *_: Datum) -> None:
-        first = _number(values[0])
+        first = number_of(values[0])
         are_equal = first == values[-1] and values.count(first) == len(values)
         mean = first if are_equal else sum(values) / len(values)
         spread = math.dist(values, [mean] * len(values))
@@ -221,10 +221,10 @@ class _Percentile(Accumulator):
     def add(self, value: Datum, /, *others: Datum) -> None:
         if value is None:
             return
-        if others[0] is None or not 0 <= _number(others[0]) <= 1:
+        if others[0] is None or not 0 <= number_of(others[0]) <= 1:
             raise argument_error("a percentile must be from 0.0 to 1.0", "NumberOutOfRange")
         self._share = others[0]
-        self._numbers.append(_number(value))
+        self._numbers.append(number_of(value))
         self._rounded.fromlist(self._numbers[len(self._rounded) :])
         require_room(ITEM_BYTES * len(self._numbers))
 

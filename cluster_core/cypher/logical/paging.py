@@ -22,7 +22,7 @@ rewrite, except in its subqueries.
 
 from __future__ import annotations
 
-from typing import assert_never
+from typing import Final, assert_never
 
 from cluster_core.cypher.binder.bound_tree import (
     CallProcedure,
@@ -45,10 +45,17 @@ from cluster_core.cypher.binder.bound_tree import (
 )
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.functions.apoc.aggregates import TABLE as APOC_AGGREGATES
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.values import Kind
 
 __all__ = ["is_one_element", "stabilize_pages"]
+
+_COLLECTING: Final = {
+    "collect",
+    *(row.name.lower() for row in APOC_AGGREGATES if row.selects_values),
+}
+"""The aggregates whose result depends on the order of their rows."""
 
 
 def stabilize_pages(query: Query, info: StatementInfo) -> None:
@@ -203,7 +210,7 @@ class _Rewriter:
         is_window = _is_ordering(projection) and not (projection.order or projection.aggregates)
         if is_window and self._leader is not None and _is_one_scan(self._clauses):
             return  # it sorts its input, and so need not see all keys
-        collects = is_unwound and any(call.name == "collect" for _, call in projection.aggregates)
+        collects = is_unwound and any(call.name in _COLLECTING for _, call in projection.aggregates)
         if collects or (keys and self._has_order and not projection.order):
             self._insert_sort(Projection())
         if self._ties or not keys:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.functions import AGGREGATES, Aggregate
+from cluster_core.cypher.functions.apoc import aggregates as apoc_aggregates
 from cluster_core.cypher.procedures import (
     administration,
     database,
@@ -25,6 +26,7 @@ from cluster_core.cypher.procedures.apoc import (
     load,
     merge,
     meta,
+    nodes,
     paths,
     periodic,
     refactor,
@@ -46,19 +48,20 @@ PROCEDURES: Final[dict[str, Procedure]] = {
     for subject in (
         *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
-        *(atomic, dijkstra, dynamic, export, load, rewire, trees, type_properties),
+        *(atomic, dijkstra, dynamic, export, load, nodes, rewire, trees, type_properties),
         *(algo, cdc, gds),
     )
     for procedure in subject.TABLE
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
     function.name.lower(): with_least_privilege(function)
-    for subject in (apoc_schema, cypher_literals, dynamic, gds)
+    for subject in (apoc_schema, cypher_literals, dynamic, nodes, gds)
     for function in subject.FUNCTIONS
 }
 """Functions that read the graph or the schema. They have to wait, so they run as procedures."""
 ALL_AGGREGATES: Final[dict[str, Aggregate | ProceduralAggregate]] = {
     **AGGREGATES,
+    **{aggregate.name.lower(): aggregate for aggregate in apoc_aggregates.TABLE},
     gds.PROJECT.name: gds.PROJECT,
 }
 

@@ -21,12 +21,16 @@ _BY_NAMESPACE: Final = {
     "db.index.fulltext": "queryNodes queryRelationships listAvailableAnalyzers "
     "awaitEventuallyConsistentIndexRefresh",
     "apoc": "when case",
+    "apoc.algo": "allSimplePaths cover",
     "apoc.convert": "toTree",
     "apoc.create": "vNode vNodes vRelationship",
     "apoc.cypher": "run runManyReadOnly runFirstColumnSingle runFirstColumnMany",
     "apoc.meta": "data schema graph graphSample subGraph stats nodeTypeProperties "
     "relTypeProperties",
     "apoc.neighbors": "tohop athop",
+    "apoc.node": "degree degree.in degree.out relationship.exists relationship.types "
+    "relationships.exist",
+    "apoc.nodes": "connected get rels",
     "apoc.path": "expand expandConfig spanningTree subgraphNodes subgraphAll",
     "apoc.paths": "toJsonTree",
     "apoc.schema.node": "indexExists constraintExists",

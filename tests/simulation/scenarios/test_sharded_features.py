@@ -95,6 +95,11 @@ STATEMENTS = {
         "MATCH (t:Town) RETURN apoc.map.removeKey(properties(t), 'at')",
         "MATCH (t:Town) WITH t.size AS size, apoc.coll.sort(collect(t.n)) AS all RETURN size, all",
         "MATCH (t:Town) CALL apoc.create.vNode(['V'], properties(t)) YIELD node RETURN node.text",
+        "MATCH (t:Town)-[r]->() RETURN apoc.hashing.fingerprint(r), apoc.node.degree(t, 'ROAD')",
+        "MATCH (t:Town) RETURN t.size, apoc.agg.median(t.n), apoc.agg.percentiles(t.odd, [0.5])",
+        "MATCH (t:Town) RETURN t.size, apoc.agg.maxItems(t, t.n).items[0].text",
+        "MATCH (t:Town) RETURN apoc.agg.product(DISTINCT t.size + 1), count(*)",
+        "MATCH (t:Town) WITH t ORDER BY t.n RETURN t.size, apoc.agg.slice(t.text, 1, 2)",
     ),
     "APOC writes": (
         "CALL apoc.periodic.iterate('MATCH (t:Town) WHERE t.size > 0 RETURN t, t.n AS n',"

@@ -8,6 +8,8 @@ from cluster_core.cypher.functions.apoc import (
     collections,
     conversions,
     dates,
+    elements,
+    hashes,
     maps,
     patterns,
     text,
@@ -19,6 +21,9 @@ __all__ = ["TABLE"]
 
 TABLE: Final = tuple(
     function
-    for subject in (collections, conversions, dates, maps, patterns, text, validation, virtual)
+    for subject in (
+        *(collections, conversions, dates, elements, hashes),
+        *(maps, patterns, text, validation, virtual),
+    )
     for function in subject.TABLE
 )

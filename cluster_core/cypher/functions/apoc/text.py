@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import base64
 import re
+import string
 import unicodedata
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial, wraps
-from itertools import groupby
+from itertools import groupby, pairwise
 from operator import ne
 from typing import Final
 from urllib.parse import quote_plus, unquote_plus
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
-from cluster_core.cypher.functions.signatures import Function, Meter
+from cluster_core.cypher.functions.signatures import Function, FunctionContext, Meter
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
 from cluster_core.cypher.values import Datum
 
@@ -22,6 +24,7 @@ __all__ = ["TABLE"]
 
 _WORD: Final = re.compile(r"[^\W_]+")
 _CAPITALIZED_ASCII: Final = re.compile(r"[A-Z][a-z0-9]*|[a-z0-9]+")
+_SPACES: Final = re.compile(r"\s+", re.ASCII)
 _DIGITS: Final = frozenset("0123456789")
 _BLANKS: Final = "".join(map(chr, range(0x21)))
 """What Java's ``trim`` removes: the space and the control characters before it."""
@@ -158,6 +161,53 @@ def _similarity(meter: Meter, first: str, second: str) -> float:
     return (longest - _distance(meter, first, second)) / longest
 
 
+def _is_fuzzy_match(meter: Meter, first: str, second: str) -> bool:
+    edits = (len(first) >= 3) + (len(first) >= 5)
+    return abs(len(first) - len(second)) <= edits and _distance(meter, first, second) <= edits
+
+
+def _jaro_winkler_distance(meter: Meter, first: str, second: str) -> float:
+    """Each character pairs with the first free equal one within half of the longer string."""
+    short, long = sorted((first, second), key=len)
+    meter.charge(len(short) + len(short) * len(long) // 2_000)
+    reach, places = max(len(long) // 2 - 1, 0), list[int]()
+    free_from: dict[str, int] = {}
+    for index, character in enumerate(short):
+        begin = max(index - reach, free_from.get(character, 0))
+        if (place := long.find(character, begin, index + reach + 1)) >= 0:
+            places.append(place)
+            free_from[character] = place + 1
+    if not (count := len(places)):
+        return float(first != second)
+    swaps = sum(long[a] != long[b] for a, b in zip(places, sorted(places), strict=True)) / 2
+    jaro = (count / len(first) + count / len(second) + (count - swaps) / count) / 3
+    prefix = max(size for size in range(5) if first[:size] == second[:size])
+    return 1 - (jaro if jaro < 0.7 else jaro + 0.1 * prefix * (1 - jaro))
+
+
+def _dice_similarity(first: str, second: str, language: str = "en") -> float:
+    """Compare the pairs of adjacent characters within words, ignoring case."""
+    if language.lower().partition("-")[0] in ("tr", "az"):
+        first, second = first.replace("i", "İ"), second.replace("i", "İ")
+    texts = [_SPACES.sub(" ", text.strip(_BLANKS).upper()) for text in (first, second)]
+    if texts[0] == texts[1]:
+        return 1.0
+    left, right = (Counter(pair for pair in pairwise(text) if " " not in pair) for text in texts)
+    total = left.total() + right.total()
+    return 2 * (left & right).total() / total if total else float("nan")
+
+
+def _random(context: FunctionContext, length: int, valid: str = "A-Za-z0-9") -> str:
+    """Only the three ranges of the default are expanded."""
+    if length < 0 or (length and not valid):
+        raise argument_error("a random string needs a length of 0 or more, and valid characters")
+    require_room(4 * ITEM_BYTES * (length + len(valid)))  # bounds the work too
+    for letters in (string.ascii_uppercase, string.ascii_lowercase, string.digits):
+        valid = valid.replace(f"{letters[0]}-{letters[-1]}", letters)
+    draws = memoryview(context.random.randbytes(4 * length)).cast("I")
+    return "".join([valid[draw % len(valid)] for draw in draws])
+
+
 def _hamming(first: str, second: str) -> int:
     if len(first) != len(second):
         raise argument_error("the strings must have the same length")
@@ -238,6 +288,25 @@ TABLE: Final = (
         _similarity,
         "Returns 1 minus the edit distance relative to the longer string.",
         is_metered=True,
+    ),
+    apoc(f"text.fuzzyMatch{_TWO} BOOLEAN", _is_fuzzy_match, "Allows a few edits.", is_metered=True),
+    apoc(
+        f"text.jaroWinklerDistance{_TWO} FLOAT",
+        _jaro_winkler_distance,
+        "Returns 1 minus the Jaro-Winkler similarity.",
+        is_metered=True,
+    ),
+    _by_character(
+        "sorensenDiceSimilarity(text1 STRING, text2 STRING, languageTag STRING?) FLOAT",
+        _dice_similarity,
+        "Returns the share of character pairs that two strings have in common.",
+    ),
+    apoc(
+        "text.random(length INTEGER, valid STRING?) STRING",
+        _random,
+        "Returns a random string, which is not suitable as a secret.",
+        needs_context=True,
+        random=True,
     ),
     apoc(
         "text.charAt(text STRING, index INTEGER) INTEGER",

@@ -23,10 +23,12 @@ from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.scan.plan import Direction
 
-__all__ = ["PathFilters", "Sides", "relationship_filter"]
+__all__ = ["PathFilters", "Sides", "Term", "filter_terms", "relationship_filter"]
 
 Sides: TypeAlias = Mapping[Direction, tuple[str, ...] | None]
 """The types to follow in each direction. None stands for all."""
+Term: TypeAlias = tuple[Direction, str]
+"""An alternative of a relationship filter. The empty type stands for all."""
 
 _NODE_OPTIONS: Final = (
     ("allowlistNodes", "whitelistNodes"),
@@ -51,15 +53,21 @@ def _split(text: str, separator: str) -> list[str]:
     return [part.strip() for part in text.rstrip(separator).split(separator)]
 
 
-def relationship_filter(text: str) -> Sides:
+def filter_terms(text: str) -> list[Term]:
     """Parse a filter such as ``KNOWS>|<OWNS``. An empty one follows every relationship."""
+    return [
+        ("in" if "<" in term else "out" if ">" in term else "both", term.strip("<>:` "))
+        for term in list(filter(None, _split(text, "|"))) or [""]
+    ]
+
+
+def relationship_filter(text: str) -> Sides:
+    """Group the terms of a filter by direction."""
     names: dict[Direction, set[str]] = {"out": set(), "in": set()}
-    for term in list(filter(None, _split(text, "|"))) or [""]:
-        name = term.strip("<>:` ")
-        if "<" not in term:
-            names["out"].add(name)
-        if ">" not in term or "<" in term:
-            names["in"].add(name)
+    for direction, name in filter_terms(text):
+        for side, types in names.items():
+            if direction in (side, "both"):
+                types.add(name)
     return {side: None if "" in it else tuple(sorted(it)) for side, it in names.items() if it}
 
 

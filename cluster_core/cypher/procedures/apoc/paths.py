@@ -26,6 +26,7 @@ from cluster_core.cypher.procedures.arguments import (
     elements_of,
     flag_option,
     integer_option,
+    present,
 )
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -133,6 +134,13 @@ def _expand(call: Invocation, start: Datum, *options: Datum) -> Pages:
     return _expand_config(call, start, dict(zip(names, options, strict=True)))
 
 
+def _simple_paths(call: Invocation, start: Datum, end: Datum, types: Datum, length: Datum) -> Pages:
+    config = {"relationshipFilter": types, "maxLevel": max(present(length, "maxNodes"), 0)}
+    config |= {"terminatorNodes": [end], "filterStartNode": True}
+    config |= {"uniqueness": "NODE_PATH", "bfs": False}
+    return _expand_config(call, None if end is None else start, config)
+
+
 def _subgraph(call: Invocation, start: Datum, config: Datum, *, with_paths: bool = False) -> Pages:
     if integer_option(config, "minLevel", -1) > 1:
         raise argument_error("`minLevel` must be 0 or 1 in a subgraph or spanning tree")
@@ -188,6 +196,17 @@ async def _neighbors(
 _CONFIGURED: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
 
 TABLE: Final = (
+    built_in(
+        "apoc.algo.allSimplePaths",
+        {
+            **dict.fromkeys(("startNode", "endNode"), Kind.NODE),
+            "relTypesAndDirections": Kind.STRING,
+            "maxNodes": Kind.INTEGER,
+        },
+        {"path": Kind.PATH},
+        _simple_paths,
+        "Lists the paths between two nodes that repeat no node, up to `maxNodes` relationships.",
+    ),
     built_in(
         "apoc.path.expand",
         {

@@ -68,6 +68,10 @@ MATCH p = (:A)-[*1..2]->() RETURN nodes(p), relationships(p)
 MATCH (a:A), (b) WHERE a <> b MATCH p = shortestPath((a)-[*]->(b)) RETURN id(a), id(b), length(p)
 MATCH (a:A) CALL apoc.path.subgraphNodes(a, {}) YIELD node RETURN id(a), id(node)
 CALL apoc.cypher.run('MATCH (n)--(m) RETURN n.i AS i, m', {}) YIELD value RETURN value
+MATCH (a:A) RETURN id(a), apoc.node.degree(a), apoc.node.relationship.types(a)
+MATCH (a:A) RETURN apoc.hashing.fingerprint(a), apoc.node.relationships.exist(a, 'R>|<S')
+MATCH (a:A)-[:R]->(b) RETURN id(a), id(b), apoc.nodes.connected(a, b, 'S')
+CALL apoc.algo.cover(COLLECT { MATCH (a:A) RETURN id(a) }) YIELD rel RETURN rel
 CALL db.labels()
 CALL db.relationshipTypes()
 CALL db.propertyKeys()

@@ -1,0 +1,106 @@
+"""``apoc.util.md5``, ``apoc.util.sha*`` and ``apoc.hashing.fingerprint``.
+
+Programs store these hashes and use them as keys, so each value is spelled exactly as in Java.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from functools import partial
+from types import NoneType
+from typing import Final
+
+from cluster_core.cypher.arithmetic import text_of
+from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.functions.apoc.declaration import apoc, items_of, reading_all
+from cluster_core.cypher.functions.signatures import Meter
+from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
+from cluster_core.graph.model.temporal import Temporal
+
+__all__ = ["TABLE"]
+
+_BYTES_PER_US: Final = 256
+
+
+def _digest(algorithm: str, meter: Meter, texts: Iterable[str]) -> str:
+    state = hashlib.new(algorithm, usedforsecurity=False)
+    for text in texts:
+        meter.charge(1 + len(text) // _BYTES_PER_US)
+        state.update(text.encode(errors="replace"))
+    return state.hexdigest()
+
+
+def _in_java_order(names: Iterable[str]) -> list[str]:
+    return sorted(names, key=lambda name: name.encode("utf-16-be", "surrogatepass"))
+
+
+def _spelled(meter: Meter, value: Datum) -> str:
+    if value is None or type(value) is str:
+        return value or ""
+    meter.charge(3)
+    if type(value) in (list, bytes):
+        return f"[{', '.join(_spelled(meter, item) for item in _items(value))}]"
+    if type(value) is dict:
+        entries = (f"{key}={_spelled(meter, value[key])}" for key in _in_java_order(value))
+        return f"{{{', '.join(entries)}}}"
+    if isinstance(value, Element | Path):
+        raise type_error(f"{kind_of(value)} has no text to hash: use apoc.hashing.fingerprint()")
+    return str(value) if isinstance(value, Temporal) else text_of(value)
+
+
+def _items(value: list[Datum] | bytes) -> Iterable[Datum]:
+    """Bytes are signed."""
+    return memoryview(value).cast("b") if isinstance(value, bytes) else value
+
+
+def _hash(algorithm: str, meter: Meter, values: list[Datum]) -> str:
+    return _digest(algorithm, meter, (_spelled(meter, value) for value in values))
+
+
+def _fingerprint(meter: Meter, subject: Datum, excluded_keys: Datum = ()) -> str:
+    excluded = set(items_of(excluded_keys, str, NoneType))
+
+    def checksum(value: Datum) -> str:
+        return _digest("md5", meter, parts(value)).upper()
+
+    def parts(value: Datum) -> Iterator[str]:
+        meter.charge(2)
+        if isinstance(value, Node):
+            yield from _in_java_order(value.current_labels())
+            yield from parts(value.current_properties())
+        elif isinstance(value, Relationship):
+            yield value.type + checksum(value.source) + checksum(value.target)
+            yield from parts(value.current_properties())
+        elif isinstance(value, Path):
+            yield from parts([value.nodes, value.relationships])
+        elif isinstance(value, dict):
+            keys = _in_java_order(key for key in value if key not in excluded)
+            yield from (key + checksum(value[key]) for key in keys)
+        elif isinstance(value, list | bytes):
+            for item in _items(value):
+                yield from parts(item)
+        else:
+            yield _spelled(meter, value)
+
+    return reading_all(checksum, subject)
+
+
+TABLE: Final = (
+    *(
+        apoc(
+            f"util.{algorithm}(values LIST) STRING",
+            partial(_hash, algorithm),
+            f"Returns the {algorithm.upper()} hash of the concatenated values.",
+            is_metered=True,
+        )
+        for algorithm in ("md5", "sha1", "sha256", "sha384", "sha512")
+    ),
+    apoc(
+        "hashing.fingerprint(object ANY, excludedPropertyKeys LIST?) STRING",
+        _fingerprint,
+        "Returns an MD5 checksum of a value. That of an element depends only on its content.",
+        is_metered=True,
+        takes_null=True,
+    ),
+)
