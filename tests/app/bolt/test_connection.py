@@ -252,7 +252,9 @@ async def test_a_reset_ends_a_read_at_once_and_waits_for_a_write(
         wire.say(run(statement), ALL)
         await until_asked(database, statement)
         wire.say((RESET,))
-    assert [(await reader.next())[0] for _ in range(3)] == ["FAILURE", IGNORED, OK]
+    answers = [await reader.next() for _ in range(3)]
+    assert [kind for kind, _ in answers] == ["FAILURE", IGNORED, OK]
+    assert "transaction has been terminated" in answers[0][1]["message"]
     database.cypher_may_end.set()
     assert [(await writer.next())[0] for _ in range(3)] == [OK, IGNORED, OK]
 
