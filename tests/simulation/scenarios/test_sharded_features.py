@@ -42,7 +42,8 @@ SETUP = (
     f"""
     UNWIND range(1, {TOWNS}) AS n
     CREATE (t:Town {{n: n, size: n % 4, at: [n / 2.0, 1.0], text: 'town w' + n % 3 + ' w' + n}})
-    SET t.odd = CASE WHEN n % 2 = 1 THEN n END, t.code = n % {TOWNS - 1}
+    SET t.odd = CASE WHEN n % 2 = 1 THEN n END, t.code = n % {TOWNS - 1},
+      t.rank = nullIf(n, 7), t.zip = CASE n WHEN 8 THEN 'none' ELSE n END
     WITH collect(t) AS towns UNWIND towns AS a UNWIND [1, 5] AS step
     WITH a, towns[(a.n + step - 1) % size(towns)] AS b, step
     CREATE (a)-[:ROAD {{km: a.n * step + 0.5, n: a.n * 10 + step, name: a.text}}]->(b)
@@ -157,9 +158,10 @@ STATEMENTS = {
 }
 """Each case leaves the graph as it was."""
 REFUSED = (
-    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.code IS UNIQUE",  # exactly one pair of duplicates
-    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.odd IS NOT NULL",
-    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.text IS :: INTEGER",
+    # Each has exactly one violation. Of several, the error names whichever is found first.
+    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.code IS UNIQUE",
+    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.rank IS NOT NULL",
+    "CREATE CONSTRAINT FOR (t:Town) REQUIRE t.zip IS :: INTEGER",
     "CALL gds.graph.project('g', {Town: {properties: 'text'}}, '*')",
     "CALL algo.degree({relationshipWeightProperty: 'name'})",
     "MATCH (t:Town) WHERE t.n > 1 SET t.odd = t.odd - 2",
