@@ -138,7 +138,8 @@ MUTANTS = [
         area=AREA,
         rule="the write overlay is dropped with the term",
         scenario=Whole(Plan(seconds=6, only=("mute", "strand"), pace=0.4)),
-        checker="past",
+        checker="bank",
+        first=17,
         quick=False,
     ),
     Mutant(
