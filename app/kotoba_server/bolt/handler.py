@@ -51,7 +51,11 @@ from kotoba_server.bolt.values import (
     structure_of,
 )
 from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, executor_of, identity_of
-from kotoba_server.gateway.access.authentication import PasswordUnchecked, basic_authorization
+from kotoba_server.gateway.access.authentication import (
+    LoginRevoked,
+    PasswordUnchecked,
+    basic_authorization,
+)
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
@@ -122,6 +126,8 @@ class BoltHandler:
             "state": {},
         }
         """An ASGI-like scope, which access control and the audit log expect."""
+        self._credentials: list[tuple[bytes, bytes]] = []
+        """The headers of the last accepted login, which have left the scope."""
         self._byte_limit: TokenBucket | None = None
         self._is_admitted = False
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
@@ -165,10 +171,9 @@ class BoltHandler:
             elif self.session.admits(request):
                 try:
                     response = await self._do(request)
-                except PasswordUnchecked:  # it logged on while the cluster was open
-                    if self._is_admitted:
+                except (PasswordUnchecked, LoginRevoked) as refusal:
+                    if self._is_admitted or not await self._log_in_again(refusal):
                         raise
-                    await self._check_password()
                     response = await self._do(request)
                 self.session.succeed(request)
                 self.out += response
@@ -294,7 +299,7 @@ class BoltHandler:
 
     async def _log_on(self, name: object, secret: str | None) -> dict[str, Any]:
         """Authenticate by a password, an API key or a token, and return the response's metadata."""
-        self._scope["headers"], self._scope["state"] = [], {}
+        self._scope["headers"], self._scope["state"], self._credentials = [], {}, []
         if secret:
             is_key = not isinstance(name, str) or self._is_key(secret)
             given = (
@@ -319,7 +324,24 @@ class BoltHandler:
     async def _check_password(self) -> None:
         with self._access.audit.noting_refusals(self._scope):
             await self._access.log_in(self._scope, SIGNED_IN)
-        self._scope["headers"] = []
+        self._credentials, self._scope["headers"] = self._scope["headers"], []
+
+    async def _log_in_again(self, refusal: Unauthorized) -> bool:
+        """Return True if the connection's password is valid now, as a new connection would find.
+
+        Drivers do not retry on a pooled connection whose password was changed and then restored.
+        """
+        if isinstance(refusal, PasswordUnchecked):  # it logged on while the cluster was open
+            await self._check_password()
+            return True
+        self._scope["headers"] = self._credentials
+        try:
+            await self._access.log_in(self._scope, SIGNED_IN)
+        except KotobaError:
+            return False
+        finally:
+            self._scope["headers"] = []
+        return True
 
     def _admit(self) -> None:
         """Admit one more request under the key's limits."""

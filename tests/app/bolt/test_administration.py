@@ -96,6 +96,22 @@ async def test_a_new_user_must_first_change_the_password(admin, connect):
             await old.verify_connectivity()
 
 
+async def test_only_an_idle_connection_outlives_a_password_that_is_restored(admin, connect):
+    await add_user(admin, "returns")
+    change = "ALTER USER returns SET PASSWORD '{}' CHANGE NOT REQUIRED"
+    async with connect("returns") as idle, connect("returns") as busy, busy.session() as session:
+        await rows(idle, "RETURN 1")
+        transaction = await session.begin_transaction()
+        for password in ("battery staple", PASSWORD):
+            await rows(admin, change.format(password))
+        assert await rows(idle, "RETURN 1") == [[1]]
+        with pytest.raises(AuthError):
+            await transaction.run("RETURN 1")
+        await rows(admin, change.format("battery staple"))
+        with pytest.raises(AuthError, match="has a new password"):
+            await rows(idle, "RETURN 1")
+
+
 async def test_each_grant_allows_only_its_statements(admin, connect):
     statements = {
         "MATCH {*} ON GRAPH neo4j": "MATCH (n) RETURN count(n)",

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 __all__ = [
     "VISITOR",
     "Authenticator",
+    "LoginRevoked",
     "PasswordUnchecked",
     "basic_authorization",
     "client_of",
@@ -99,6 +100,10 @@ class PasswordUnchecked(Unauthorized):
     """The request has a password or a new token, and first needs :meth:`Authenticator.log_in`."""
 
 
+class LoginRevoked(Unauthorized):
+    """The password was accepted earlier, and its user has changed since."""
+
+
 class Authenticator:
     """Looks up keys and users in this server's replica of the catalog.
 
@@ -124,7 +129,7 @@ class Authenticator:
         if (login := scope["state"].get("login")) is not None:
             identity = self._database.renew_login(login, may_be_old=need.may_be_old)
             if identity is None:
-                raise Unauthorized("This user was dropped or suspended, or has a new password")
+                raise LoginRevoked("This user was dropped or suspended, or has a new password")
             return identity
         authorization = _authorization_of(scope)
         digest = _bearer_digest(authorization) if authorization[:6].lower() == b"bearer" else None
