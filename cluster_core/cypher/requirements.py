@@ -98,6 +98,8 @@ def _refusal(principal: Principal, privilege: str, database: str) -> str:
         needed = f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
     holder = "user" if principal.is_user else "API key"
     refusal = f"Permission denied: this statement requires {needed}, which your {holder} lacks"
+    if privilege in ("index", "constraint") and principal.is_user:
+        refusal += f". Schema operation not allowed for user '{principal.name}'"  # Neo4j's words
     if privilege == "access" and principal.home not in (None, database):
         refusal += f". For your home database, name it: kotoba --database {principal.home}"
     return refusal

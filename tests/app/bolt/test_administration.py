@@ -128,6 +128,14 @@ async def test_each_grant_allows_only_its_statements(admin, connect):
             await rows(user, statement)
 
 
+async def test_a_refused_schema_command_has_the_words_that_programs_match(admin, connect):
+    await add_user(admin, "plain")
+    async with connect("plain") as user:
+        for kind in ("INDEX", "CONSTRAINT"):
+            with pytest.raises(Forbidden, match="Schema operation not allowed for user 'plain'"):
+                await rows(user, f"DROP {kind} none IF EXISTS")
+
+
 async def test_a_transaction_cannot_commit_after_its_grant_was_revoked(admin, connect):
     await add_user(admin, "loses", "ALL ON GRAPH neo4j")
     async with connect("loses") as user, user.session() as session:
