@@ -10,14 +10,16 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
+from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.refactor import relationships_of
-from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
+from cluster_core.cypher.procedures.arguments import elements_of, option, present, storable, strings
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.store import Index, Of, Search
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Comparison
 
 __all__ = ["TABLE"]
@@ -49,17 +51,58 @@ async def _redirect(part: str, call: Invocation, old: Datum, value: Datum, *_: D
     return [[await _id(call, old), await _replace(call, old, **parts), None]]
 
 
+async def _copied(call: Invocation, element: Element, skipped: set[str]) -> dict[str, Value]:
+    original = element.current_properties()
+    return await storable(call, {key: original[key] for key in original if key not in skipped})
+
+
 async def _clone(call: Invocation, nodes: Datum, with_relationships: Datum, skip: Datum) -> Pages:
     store, skipped = call.store, set(strings(skip, "skipProperties"))
     for node in await elements_of(call, "nodes", nodes):
-        original = node.current_properties()
-        kept = {key: value for key, value in original.items() if key not in skipped}
-        clone = store.create_node(node.current_labels(), await storable(call, kept))
+        clone = store.create_node(node.current_labels(), await _copied(call, node, skipped))
         for old in await relationships_of(call, [node]) if with_relationships else ():
             source, target = (clone if end == node else end for end in (old.source, old.target))
             properties = await storable(call, old.current_properties())
             store.create_relationship(old.type, source, target, properties)
         yield [[await _id(call, node), clone, None]]
+
+
+async def _clone_subgraph(call: Invocation, given: Datum, rels: Datum, config: Datum) -> Records:
+    """A relationship is copied only if each of its ends has a clone or a stand-in."""
+    nodes = list(dict.fromkeys(await elements_of(call, "nodes", given)))
+    if not nodes:
+        return []
+    skipped = set(strings(option(config, "skipProperties", Kind.LIST, []), "skipProperties"))
+    if rels:
+        relationships = await elements_of(call, "edges", rels)
+    else:
+        members, incident = set(nodes), await relationships_of(call, nodes)
+        relationships = [old for old in incident if {old.source, old.target} <= members]
+    store, images = call.store, await _stand_ins(call, config)
+    records: list[list[Datum]] = []
+    for node in nodes:
+        await call.spend(10)
+        if node not in images:
+            properties = await _copied(call, node, skipped)
+            images[node] = store.create_node(node.current_labels(), properties)
+            records.append([await _id(call, node), images[node], None])
+    for old in relationships:
+        await call.spend(10)
+        if old.source in images and old.target in images:
+            properties = await _copied(call, old, skipped)
+            store.create_relationship(old.type, images[old.source], images[old.target], properties)
+    return records
+
+
+async def _stand_ins(call: Invocation, config: Datum) -> dict[Node, Node]:
+    stand_ins: dict[Node, Node] = {}
+    for pair in option(config, "standinNodes", Kind.LIST, []):
+        match await elements_of(call, "nodes", pair):
+            case [original, stand_in]:
+                stand_ins[original] = stand_in
+            case _ if pair is not None:
+                raise argument_error("`standinNodes` takes pairs of nodes")
+    return stand_ins
 
 
 async def _relabel(call: Invocation, node: Datum, old: str, new: str) -> None:
@@ -146,6 +189,15 @@ TABLE: Final = (
         _clone,
         "Copies nodes, and optionally their relationships.",
         *(False, []),
+        writes=True,
+    ),
+    built_in(
+        "apoc.refactor.cloneSubgraph",
+        {"nodes": _L, "rels": _L, "config": _M},
+        _outcome(Kind.NODE),
+        _clone_subgraph,
+        "Copies nodes, with the given relationships or else all between them.",
+        *([], {}),
         writes=True,
     ),
     *(

@@ -196,6 +196,31 @@ async def test_a_clone_has_the_labels_properties_and_relationships(harbour):
     assert await rows_of(harbour, statement) == [[["Ship"], {"tons": 5}, 2, 1]]
 
 
+CLONE = """CREATE (a:Stop {k: 'a'})-[r:LEG {km: 1}]->(b:Stop {k: 'b'})-[:LEG {km: 2}]->(a),
+        (b)-[out:LEG {km: 3}]->(c:Stop {k: 'c'})
+    WITH * CALL apoc.refactor.cloneSubgraph(%s) YIELD output SET output:Clone"""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "legs"),
+    [
+        ("[a, b, null]", [["a", 1, "b"], ["b", 2, "a"]]),
+        ("[a, b], [r, out], {skipProperties: ['km']}", [["a", None, "b"]]),
+        ("[a, b], [], {standinNodes: [[a, c]]}", [["c", 1, "b"], ["b", 2, "c"]]),
+        ("null", []),
+    ],
+)
+async def test_a_cloned_subgraph_is_linked_only_to_its_stand_ins(harbour, arguments, legs):
+    await rows_of(harbour, CLONE % arguments)
+    cloned = "MATCH (x)-[r]->(y) WHERE x:Clone OR y:Clone RETURN x.k, r.km, y.k ORDER BY r.km"
+    assert await rows_of(harbour, cloned) == legs
+
+
+async def test_a_stand_in_needs_its_original(harbour):
+    with pytest.raises(CypherError, match="pairs of nodes"):
+        await rows_of(harbour, CLONE % "[a], [], {standinNodes: [[c]]}")
+
+
 @pytest.mark.parametrize(
     ("call", "total", "constraints", "pattern"),
     [
