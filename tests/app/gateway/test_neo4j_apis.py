@@ -14,6 +14,7 @@ from cluster_core.errors import Overloaded, Unreachable
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.neo4j.exchange import Exchange
+from kotoba_server.gateway.neo4j.requests import response_type
 from tests.fuzz.runs import KEY, serving
 
 QUERY, TX, TYPED = "/db/neo4j/query/v2", "/db/neo4j/tx", "application/vnd.neo4j.query"
@@ -131,6 +132,8 @@ async def test_bad_parameters_are_named(served):
         ({"$type": "Date", "_value": "2020-13-01"}, TYPED),
         ({"$type": "Integer", "_value": str(1 << 64)}, TYPED),
         ({"$type": "Point", "_value": "SRID=7203;POINT (1.0)"}, TYPED),
+        ({"$type": "Integer", "_value": 1.5}, TYPED),
+        ({"$type": "Float", "_value": True}, TYPED),
         ({"$type": "Node", "_value": {}}, TYPED),
     ):
         body = {"statement": "RETURN $p", "parameters": {"p": value}}
@@ -210,3 +213,43 @@ async def test_a_path_may_end_with_a_slash(served):
     _, http = served
     assert (await http.post(f"{QUERY}/", json={"statement": "RETURN 1"})).status_code == 202
     assert (await http.post(f"{TX}/commit/", json=listed("RETURN 1"))).json()["errors"] == []
+
+
+async def test_bodies_are_read_as_leniently_as_by_neo4j(served):
+    _, http = served
+    plain, padding = "application/json", "x" * 200_000
+    for parameter, media_type, encoding, expected in (
+        ('"é"', plain, "utf-8-sig", "é"),
+        ('"é"', f"{plain}; charset=ISO-8859-1", "latin-1", "é"),
+        ('{"k": 1, "k": 2}', plain, "utf-8", {"k": 2}),
+        (f'{{"k": "{padding}", "k": 2}}', plain, "utf-8", {"k": 2}),
+        ('{"$type": "Integer", "_value": 1}', f"{TYPED}.v1.2", "utf-8", 1),
+        ('{"$type": "Float", "_value": 1}', TYPED, "utf-8", 1.0),
+        ('{"$type": "Base64", "_value": "YQ"}', TYPED, "utf-8", "YQ=="),
+        (
+            '{"$type": "DateTime", "_value": "2020-01-02T03:04:05Z"}',
+            TYPED,
+            "utf-8",
+            "2020-01-02T03:04:05Z",
+        ),
+    ):
+        fields = f'"statement": "RETURN $p", "parameters": {{"p": {parameter}}}'
+        body = f'{{{fields}, "includeCounters": "true"}}'.encode(encoding)
+        answer = (await http.post(QUERY, content=body, headers={"content-type": media_type})).json()
+        assert repr(answer["data"]["values"]) == repr([[expected]])
+        assert "counters" in answer
+
+
+@pytest.mark.parametrize(
+    ("accept", "is_typed"),
+    [
+        (f"application/json, {TYPED};q=0.1", False),
+        (f"{TYPED}; q=0", False),
+        ("application/vnd.neo4j.jolt", False),
+        (f"application/json, {TYPED}", True),
+        (f"{TYPED}.v1.2, application/json;q=0.9, {TYPED};q=0.8", True),
+        (f"*/*, {TYPED};q=high", True),
+    ],
+)
+def test_the_weights_of_accept_choose_the_format(accept, is_typed):
+    assert response_type(accept).decode() == (TYPED if is_typed else "application/json")

@@ -22,16 +22,34 @@ from kotoba_server.gateway.parsing.requests import JSON, headers_of, media_type_
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX
 
-__all__ = ["TYPED", "parameters_from", "read_request"]
+__all__ = ["TYPED", "parameters_from", "read_request", "response_type"]
 
 M = TypeVar("M", bound=BaseModel)
 
 TYPED: Final = b"application/vnd.neo4j.query"
-_MEDIA_TYPES: Final = frozenset((JSON, TYPED, TYPED + b".v1.0", TYPED + b".v1.1"))
+_MEDIA_TYPES: Final = frozenset((JSON, TYPED, *(TYPED + b".v1.%d" % minor for minor in range(3))))
+_LATIN_1: Final = re.compile(rb'charset="?(?:iso-8859-1|us-ascii)\b"?', re.IGNORECASE)
+_WEIGHT: Final = re.compile(r"\bq=([01](?:\.[0-9]*)?)")
 _FIELDS_MAX: Final = 100
 _ITEMS_AT_ONCE: Final = 4_096
 _TEMPORAL_TYPES: Final = "Date", "Time", "LocalTime", "LocalDateTime", "Duration"
 _POINT: Final = re.compile(r"SRID=(\d{1,9}); ?POINT ?(?:Z ?)?\(([^()]{1,200})\)")
+
+
+def response_type(accept: str) -> bytes:
+    """Choose plain or typed JSON by the weights in an Accept header. Typed JSON wins a tie.
+
+    A client that accepts neither gets plain JSON instead of a 406, as RFC 9110 allows.
+    """
+    weights = {JSON: 0.0, TYPED: 0.0}
+    for media_range in accept.split(","):
+        name, _, parameters = media_range.strip().partition(";")
+        weight = float(found[1]) if (found := _WEIGHT.search(parameters)) else 1.0
+        if TYPED.decode() in name:
+            weights[TYPED] = max(weights[TYPED], weight)
+        elif name.rstrip() == JSON.decode():
+            weights[JSON] = weight
+    return TYPED if weights[TYPED] and weights[TYPED] >= weights[JSON] else JSON
 
 
 async def read_request(
@@ -40,14 +58,21 @@ async def read_request(
     """Return the request, which is None without a body, and whether its parameters are typed."""
     from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
-    headers = headers_of(scope)
+    headers = dict(headers_of(scope))
+    headers[b"content-type"], is_latin_1 = _LATIN_1.subn(b"", headers.get(b"content-type", b""))
     is_empty = headers.get(b"content-length", b"0") == b"0" and b"transfer-encoding" not in headers
     may_lack_type = is_empty and b"origin" not in headers  # a page could send it without preflight
     media_type = JSON if may_lack_type else media_type_of(headers, _MEDIA_TYPES)
     body = await bodies.read(scope, receive, headers, None, "cypher_body_bytes_max", allocation)
     if not body:
         return None, False
-    document = await parse_object(body, bodies.time_slice(), allocation.add)
+    if is_latin_1 and not body.isascii():
+        await bodies.turn(body)
+        size = len(body)
+        allocation.add(3 * size)  # the text, and at most two bytes of UTF-8 for each character
+        body = body.decode("latin-1").encode()
+        allocation.add(len(body) - 4 * size)
+    document = await parse_object(body, bodies.time_slice(), allocation.add, is_lenient=True)
     allocation.add(-len(body))
     if len(document) > _FIELDS_MAX:
         raise invalid("body", f"has more than {_FIELDS_MAX} fields")
@@ -102,10 +127,14 @@ _FROM_TEXT: Final[dict[str, Callable[[str], Datum]]] = {
     "String": str,
     "Integer": int,
     "Float": float,
-    "Base64": partial(b64decode, validate=True),
+    "Base64": lambda text: b64decode(
+        text if "=" in text else text + "=" * (-len(text) % 4), validate=True
+    ),
     "Point": _point,
     **{name: partial(from_text, name.lower()) for name in _TEMPORAL_TYPES},
-    **dict.fromkeys(("OffsetDateTime", "ZonedDateTime"), partial(from_text, "datetime")),
+    **dict.fromkeys(
+        ("DateTime", "OffsetDateTime", "ZonedDateTime"), partial(from_text, "datetime")
+    ),
 }
 
 
@@ -119,6 +148,8 @@ def _untyped(typed: Any, where: str) -> Any:
             | {"$type": "Map", "_value": dict(value)}
         ):
             return value
+        case {"$type": "Integer" | "Float", "_value": int(number) | float(number)}:
+            return _untyped({**typed, "_value": str(number)}, where)
         case {"$type": str(name), "_value": str(text)} if name in _FROM_TEXT:
             try:
                 return _FROM_TEXT[name](text)

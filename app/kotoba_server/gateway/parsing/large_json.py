@@ -9,6 +9,7 @@ entered, and cut in the same way.
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF8
 from itertools import chain
 from typing import Any, Final
 
@@ -37,13 +38,16 @@ _TEXT: Final = re.compile(rb"[^ \t\r\n]")
 _LITERAL: Final = re.compile(rb"[\w.+-]{1,1024}")
 
 
-async def parse_object(body: bytes, time_slice: TimeSlice, claim: AddMemory) -> dict[str, Any]:
+async def parse_object(
+    body: bytes, time_slice: TimeSlice, claim: AddMemory, *, is_lenient: bool = False
+) -> dict[str, Any]:
     """Parse a JSON object. Raises InvalidRequest, also for a duplicate key.
 
     ``claim`` is called with the memory that each run has taken, or that a long string is about to
-    take. It may raise.
+    take. It may raise. With ``is_lenient``, a byte order mark is skipped, and the last of
+    duplicate keys wins.
     """
-    parser = _Parser(body, time_slice, claim)
+    parser = _Parser(body, time_slice, claim, is_lenient=is_lenient)
     if await parser.peek() != b"{":
         raise invalid("body", "must be a JSON object")
     document: dict[str, Any] = await parser.value(0)
@@ -53,9 +57,12 @@ async def parse_object(body: bytes, time_slice: TimeSlice, claim: AddMemory) -> 
 
 
 class _Parser:
-    def __init__(self, body: bytes, time_slice: TimeSlice, claim: AddMemory) -> None:
+    def __init__(
+        self, body: bytes, time_slice: TimeSlice, claim: AddMemory, *, is_lenient: bool
+    ) -> None:
         self._body = body
-        self._at = 0
+        self._at = len(BOM_UTF8) if is_lenient and body.startswith(BOM_UTF8) else 0
+        self._is_lenient = is_lenient
         self._time_slice = time_slice
         self._claim = claim
 
@@ -102,7 +109,7 @@ class _Parser:
             items = self._run(opening) or await self._long_item(opening, depth)
             if opening == b"[":
                 whole += items
-            elif repeated := whole.keys() & items.keys():
+            elif not self._is_lenient and (repeated := whole.keys() & items.keys()):
                 raise invalid("body", f"the key {min(repeated)!r:.100} appears twice in one object")
             else:
                 whole |= items
@@ -116,7 +123,8 @@ class _Parser:
         text = opening + window[:length] + _BRACKETS[opening]
         items = self._decode(text)
         size, keys = _measure(items)
-        refuse_repeated_keys(text, keys, colons)
+        if not self._is_lenient:
+            refuse_repeated_keys(text, keys, colons)
         self._claim(size)
         self._at += length
         return items

@@ -25,7 +25,7 @@ from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from kotoba_server.gateway.access.proxies import public_prefix
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
-from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request
+from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON
@@ -60,7 +60,7 @@ router: Final = APIRouter(prefix="/db/{database}", route_class=RawRoute, tags=["
 async def _query(
     request: Request, step: _Step, exchange: Exchange, allocation: Allocation
 ) -> Response:
-    media_type = TYPED if TYPED.decode() in request.headers.get("accept", "") else JSON
+    media_type = response_type(request.headers.get("accept", ""))
     summary: dict[str, Any] = {}
     number = request.path_params.get("id", "")
     try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 __all__ = [
@@ -23,6 +23,13 @@ _Object = dict[str, Any]
 _Parameters = Annotated[_Object | None, Field(description="The values of the `$name` parameters.")]
 
 
+def _unquoted(flag: object) -> object:
+    return flag == "true" if flag in ("true", "false") else flag
+
+
+_Flag = Annotated[bool | None, BeforeValidator(_unquoted)]
+
+
 class _Model(BaseModel):
     model_config = ConfigDict(strict=True, alias_generator=to_camel, defer_build=True)
 
@@ -34,7 +41,7 @@ class Neo4jQuery(_Model):
 
     statement: Annotated[str | None, Field(examples=["RETURN 1"])] = None
     parameters: _Parameters = None
-    include_counters: bool | None = None
+    include_counters: _Flag = None
     access_mode: Annotated[str | None, Field(description="`READ` or `WRITE`.")] = None
     bookmarks: Annotated[list[str], Field(max_length=ITEMS_MAX, fail_fast=True)] | None = None
     max_execution_time: Annotated[int | None, Field(ge=0, lt=1 << 31, description="Seconds.")] = (
@@ -55,7 +62,7 @@ class Neo4jQuery(_Model):
 class Neo4jStatement(_Model):
     statement: Annotated[str, Field(examples=["RETURN 1"])]
     parameters: _Parameters = None
-    include_stats: bool | None = None
+    include_stats: _Flag = None
     result_data_contents: (
         Annotated[list[str], Field(max_length=8, description="`row`, `graph`, or both.")] | None
     ) = None
