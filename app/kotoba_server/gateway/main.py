@@ -34,7 +34,7 @@ from kotoba_server.gateway.access import OPEN, ROLES, Access, database_of, ident
 from kotoba_server.gateway.access.audit import skip_audit
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
 from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
-from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
+from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix, root_url
 from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
@@ -156,7 +156,7 @@ def create_app(
     - ``certificate_expires_at``: for the metrics; returns None without TLS.
     - ``root_path``: the path prefix under which a reverse proxy serves this server, like
       ``/graph``.
-    - ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is trusted.
+    - ``trusted_proxies``: addresses and networks whose X-Forwarded-For and -Proto are trusted.
     - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
     - ``query_log``: records every statement and data request, also those of Bolt.
@@ -290,7 +290,7 @@ async def _root(request: Request) -> Response:
 
 def _discovery(request: Request) -> dict[str, Any]:
     """Return the fields by which Neo4j's clients find its APIs."""
-    database = f"{neo4j.root_url(request)}/db/{{databaseName}}"
+    database = f"{root_url(request.scope)}/db/{{databaseName}}"
     apis = {"query": f"{database}/query/v2", "transaction": f"{database}/tx"}
     state = request.app.state
     return apis | discovery(state.database, state.sign_on, request.url.netloc)

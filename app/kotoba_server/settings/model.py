@@ -119,7 +119,8 @@ class _ProcessSettings(BaseSettings):
     the dashboard link below it; requests are accepted with or without it."""
     trusted_proxies: TextList = setting_field((), Subject.NETWORK)
     """IP addresses or networks (10.0.0.0/8) of reverse proxies, separated by commas. For their
-    requests, the audit log takes the client from X-Forwarded-For."""
+    requests, the audit log takes the client from X-Forwarded-For, and URLs in responses follow
+    X-Forwarded-Proto."""
     forward: bool = setting_field(False, Subject.NETWORK)
     """Forward a write to its leader instead of redirecting with 307, unless the request says
     otherwise (?forward=)."""

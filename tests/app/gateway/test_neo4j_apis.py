@@ -35,6 +35,11 @@ async def values(http, text, **fields):
     return (await http.post(QUERY, json={"statement": text, **fields})).json()["data"]["values"]
 
 
+def client_of(gateway, **options):
+    transport = httpx.ASGITransport(gateway)
+    return httpx.AsyncClient(transport=transport, base_url="http://localhost", **options)
+
+
 def listed(*texts, **options):
     return {"statements": [{"statement": text, **options} for text in texts]}
 
@@ -253,3 +258,13 @@ async def test_bodies_are_read_as_leniently_as_by_neo4j(served):
 )
 def test_the_weights_of_accept_choose_the_format(accept, is_typed):
     assert response_type(accept).decode() == (TYPED if is_typed else "application/json")
+
+
+async def test_urls_have_the_scheme_of_a_trusted_proxy(served):
+    cluster, _ = served
+    for trusted, scheme in ("127.0.0.1", "https"), ("192.0.2.7", "http"):
+        gateway = create_app(cluster, trusted_proxies=[trusted])
+        headers = {"x-forwarded-proto": "https", "x-forwarded-for": "192.0.2.7"}
+        async with client_of(gateway, auth=("any", KEY), headers=headers) as http:
+            urls = (await http.post(TX)).json()["commit"], (await http.get("/")).json()["query"]
+        assert {url.partition("/db/")[0] for url in urls} == {f"{scheme}://localhost"}

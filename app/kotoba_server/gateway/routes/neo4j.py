@@ -22,7 +22,7 @@ from pydantic import BaseModel
 
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
-from kotoba_server.gateway.access.proxies import public_prefix
+from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
@@ -43,7 +43,7 @@ from kotoba_server.gateway.schemas.neo4j import (
 from kotoba_server.gateway.schemas.values import Omissible
 from kotoba_server.query_log import log_failure, log_statement
 
-__all__ = ["root_url", "router"]
+__all__ = ["router"]
 
 M = TypeVar("M", bound=BaseModel)
 _Step = Literal["run", "begin", "continue", "commit", "rollback"]
@@ -219,17 +219,13 @@ def _results(
         summary["notifications"] = msgspec.to_builtins(exchange.notifications)
     headers = {}
     if number and step != "run":
-        url = f"{root_url(request)}/db/{quote(request.path_params['database'])}/tx/{quote(number)}"
+        root = root_url(request.scope)
+        url = f"{root}/db/{quote(request.path_params['database'])}/tx/{quote(number)}"
         summary["commit"] = f"{url}/commit"
         headers = {"Location": url} if step == "begin" else {}
     results = exchange.out.body.removesuffix(b",")
     body = b"".join((b'{"results":[', results, b"],", dumps(summary)[1:]))
     return Response(body, 201 if headers else 200, headers, JSON.decode())
-
-
-def root_url(request: Request) -> str:
-    """Return the URL at which the client has reached this server."""
-    return f"{request.url.scheme}://{request.url.netloc}{public_prefix(request.scope)}"
 
 
 # The inputs, for OpenAPI.
