@@ -1,7 +1,7 @@
 """Neo4j's discovery document, in which its tools find Bolt and the identity providers.
 
-With providers, both ports serve it at ``/`` without credentials, because a browser needs it to sign
-in. So it must say nothing about the cluster or its data.
+HTTP drivers and browsers fetch it from ``/`` before they sign in, so it is public and must say no
+more than Neo4j's does. With providers, the Bolt port serves it too.
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ from kotoba_server.gateway.routes.docs import add_docs
 from kotoba_server.gateway.schemas.events import event_schemas
 from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.problems import problems
-from kotoba_server.gateway.schemas.status import Root
+from kotoba_server.gateway.schemas.status import RootOrDiscovery
 from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.query_log import QueryLog, log_failure
 from kotoba_server.request_ids import with_id
@@ -258,9 +258,11 @@ def create_api() -> FastAPI:
     api.add_api_route(
         "/",
         _root,
-        response_model=Root,
+        response_model=RootOrDiscovery,
         tags=["cluster"],
         summary="Name, version and links",
+        description="Returns `Root`. If the cluster needs credentials and the request has none, "
+        "it returns `Discovery`.",
         dependencies=[Depends(no_parameters)],
     )
     add_docs(api)
@@ -374,16 +376,13 @@ class Gateway:
 
     async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check origin and access before the body is read."""
-        need = None
-        if scope["path"] == "/":
-            if wants_dashboard(scope):
-                scope = {**scope, "path": DASHBOARD}
-            elif self.sign_on is not None and b"authorization" not in dict(scope["headers"]):
-                need = OPEN
+        if scope["path"] == "/" and wants_dashboard(scope):
+            scope = {**scope, "path": DASHBOARD}
         try:
             self.origins.check(scope)
             if self._handlers.is_draining and not scope["path"].startswith(_SERVED_WHILE_DRAINING):
                 raise Draining
+            need = OPEN if scope["path"] == "/" and self._is_anonymous(scope) else None
             try:
                 self.access.admit(scope, need)
             except PasswordUnchecked:
@@ -399,6 +398,12 @@ class Gateway:
         if scope["state"]["need"] is OPEN and (yields := scope.get("yields")):
             yields()
         await self._admitted(scope, receive, send)
+
+    def _is_anonymous(self, scope: Scope) -> bool:
+        """Return True if a request has no credentials, and the cluster is not open."""
+        if b"authorization" in dict(scope["headers"]):
+            return False
+        return self.sign_on is not None or self.access.lacks_key(scope)
 
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         send = self.access.audit.audited(scope, send)

@@ -70,6 +70,9 @@ async def test_every_route_admits_its_role_and_higher_roles(
     if wanted is None:
         assert without.status_code == 200
         return
+    if path == "/":
+        assert (without.status_code, "node_id" in without.json()) == (200, False)
+        without = await client.get(path, headers=bearer("unknown"))
     assert without.status_code == 401
     assert without.headers["www-authenticate"].startswith("Bearer")
     if path.startswith("/db/"):

@@ -268,3 +268,12 @@ async def test_urls_have_the_scheme_of_a_trusted_proxy(served):
         async with client_of(gateway, auth=("any", KEY), headers=headers) as http:
             urls = (await http.post(TX)).json()["commit"], (await http.get("/")).json()["query"]
         assert {url.partition("/db/")[0] for url in urls} == {f"{scheme}://localhost"}
+
+
+async def test_anonymous_discovery_has_only_the_fields_of_neo4j(served):
+    _, http = served
+    public, whole = (await http.get("/", auth=None)).json(), (await http.get("/")).json()
+    assert public.keys() == {
+        *("query", "transaction", "bolt_direct", "bolt_routing", "neo4j_version", "neo4j_edition")
+    }
+    assert whole.keys() - public.keys() == {"name", "version", "node_id", "links"}

@@ -279,10 +279,10 @@ async def test_a_cluster_without_an_administrator_admits_nobody():
         assert "first administrator" in await server.ask(provider.token(groups="admin"), "RETURN 1")
 
 
-async def test_without_providers_tokens_and_anonymous_discovery_are_refused():
+async def test_without_providers_tokens_are_refused():
     async with single_node(CONFIG) as cluster:
         transport = httpx.ASGITransport(create_app(cluster))
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
-            assert (await http.get("/")).status_code == 401
+            assert "auth_config" not in (await http.get("/")).raise_for_status().json()
             refusal = await http.get("/", headers=bearer(MockProvider().token()))
             assert "no --oidc-file" in refusal.json()["detail"]

@@ -22,6 +22,7 @@ from kotoba_server.gateway.schemas.values import (
 __all__ = [
     "PARTITION_NUMBER",
     "ClusterStatus",
+    "Discovery",
     "Health",
     "HeardState",
     "LeaderRequest",
@@ -33,6 +34,7 @@ __all__ = [
     "Pin",
     "Ready",
     "Root",
+    "RootOrDiscovery",
     "ScrapeTargets",
 ]
 
@@ -186,20 +188,28 @@ class OidcProvider(ResponseModel):
 
 
 class AuthConfig(ResponseModel):
-    """Present with single sign-on. A request without credentials then gets only Neo4j's fields."""
+    """Present with single sign-on."""
 
     oidc_providers: list[OidcProvider]
 
 
-class Root(ResponseModel):
-    name: str
-    version: str
-    node_id: str
-    links: dict[str, str]
-    query: Annotated[str, Field(description="Neo4j's discovery, like the fields that follow.")] = ""
+class Discovery(ResponseModel):
+    """Neo4j's discovery document, which needs no credentials."""
+
+    query: str = ""
     transaction: str = ""
     bolt_direct: str = ""
     bolt_routing: str = ""
     neo4j_version: str = ""
     neo4j_edition: str = ""
     auth_config: Annotated[AuthConfig | None, Field(exclude_if=lambda value: not value)] = None
+
+
+class Root(Discovery):
+    name: str
+    version: str
+    node_id: str
+    links: dict[str, str]
+
+
+RootOrDiscovery = TypeAliasType("RootOrDiscovery", Root | Discovery)
