@@ -277,3 +277,15 @@ async def test_anonymous_discovery_has_only_the_fields_of_neo4j(served):
         *("query", "transaction", "bolt_direct", "bolt_routing", "neo4j_version", "neo4j_edition")
     }
     assert whole.keys() - public.keys() == {"name", "version", "node_id", "links"}
+
+
+async def test_basic_is_offered_to_programs_but_not_to_browsers(served):
+    _, http = served
+
+    async def challenges(method, path, **headers):
+        response = await http.request(method, path, headers=headers, auth=None)
+        return [value.split()[0] for value in response.headers.get_list("www-authenticate")]
+
+    assert await challenges("POST", QUERY) == ["Bearer", "Basic"]
+    assert await challenges("POST", QUERY, origin="http://localhost") == ["Bearer"]
+    assert await challenges("GET", QUERY) == await challenges("POST", "/v1/cypher") == ["Bearer"]

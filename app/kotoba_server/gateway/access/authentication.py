@@ -4,7 +4,7 @@ A password is first tried as an API key or a token, whatever the name. Only chec
 password or a new token has to wait. The result is kept in ``scope["state"]``, as ``login`` or
 ``token``, and later checks renew it.
 
-A 401 never offers Basic, so a browser neither prompts for a password nor remembers one.
+A 401 never offers Basic to a browser, so it neither prompts for a password nor remembers one.
 """
 
 from __future__ import annotations

@@ -67,6 +67,9 @@ __all__ = [
     "message_of",
 ]
 
+_BASIC: Final = b"www-authenticate", b'Basic realm="Neo4j", charset="UTF-8"'
+"""Some clients send a password only after this challenge, and only for Neo4j's realm."""
+
 
 class TransactionNotFound(NotFound):
     pass
@@ -187,7 +190,14 @@ def errors_response(
     body, problem = orjson.dumps(document), problem_response(error)
     headers = dict(problem.headers) | {REQUEST_ID: request_id_of(scope)}
     headers |= {b"content-type": media_type, b"content-length": b"%d" % len(body)}
-    return HttpResponse(status, list(headers.items()), body)
+    challenges = [_BASIC] if status == 401 and not _may_be_browser(scope) else []
+    return HttpResponse(status, [*headers.items(), *challenges], body)
+
+
+def _may_be_browser(scope: Scope) -> bool:
+    """Browsers send Origin with every method but GET and HEAD."""
+    has_origin = "origin_removed" in scope or b"origin" in dict(scope["headers"])
+    return has_origin or scope["method"] in ("GET", "HEAD")
 
 
 def message_of(error: KotobaError, code: _Code) -> str:
