@@ -329,6 +329,7 @@ def _compose(
         cluster,
         forward_default=settings.forward,
         hosts=settings.hosts,
+        allowed_origins=settings.allowed_origins,
         root_path=settings.root_path or "",
         trusted_proxies=settings.trusted_proxies,
         cautions=cautions,

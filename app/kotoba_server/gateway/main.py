@@ -33,7 +33,12 @@ from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access, database_of, identity_of
 from kotoba_server.gateway.access.audit import skip_audit
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
-from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
+from kotoba_server.gateway.access.origin_checks import (
+    ApplicationCors,
+    MemberCors,
+    OriginChecks,
+    has_origin,
+)
 from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix, root_url
 from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.gateway.access.websockets import serve_socket
@@ -145,6 +150,7 @@ def create_app(
     internal: ASGIApp | None = None,
     sign_on: SingleSignOn | None = None,
     query_log: QueryLog | None = None,
+    allowed_origins: Collection[str] = (),
 ) -> Gateway:
     """Create the ASGI application that serves ``database``.
 
@@ -160,6 +166,7 @@ def create_app(
     - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
     - ``query_log``: records every statement and data request, also those of Bolt.
+    - ``allowed_origins``: the origins of web applications that may call Neo4j's HTTP APIs.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
@@ -182,7 +189,7 @@ def create_app(
     proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
     origins = OriginChecks(hosts, database.addresses)
     fast_path = FastPath(handlers, access, metrics)
-    return Gateway(api, access, fast_path, metrics, origins, internal, proxy)
+    return Gateway(api, access, fast_path, metrics, origins, internal, proxy, allowed_origins)
 
 
 class _Api(FastAPI):
@@ -317,6 +324,7 @@ class Gateway:
         origins: OriginChecks,
         internal: ASGIApp | None = None,
         proxy: ReverseProxy | None = None,
+        allowed_origins: Collection[str] = (),
     ) -> None:
         self.api = api
         self.database: Database = api.state.database
@@ -330,6 +338,7 @@ class Gateway:
         self.origins = origins
         self._proxy = proxy
         self._internal = internal
+        self._applications = ApplicationCors(self._admit, allowed_origins)
         self._pages = MemberCors(self._admit, origins)
         nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted, proxy)
         self.prompt: Final = None if is_traced() else nodes.take
@@ -370,7 +379,8 @@ class Gateway:
         if scope["type"] == "websocket":
             await serve_socket(self.api, self.origins, self.access, scope, receive, send)
         elif has_origin(scope):
-            await self._pages(scope, receive, send)
+            cors = self._applications if self._applications.covers(scope) else self._pages
+            await cors(scope, receive, send)
         else:
             await self._admit(scope, receive, send)
 

@@ -40,6 +40,7 @@ from kotoba_server.settings.values import (
     check_key_file,
     check_networks,
     check_node_id,
+    check_origins,
     check_root_path,
     check_secret,
     check_urls,
@@ -58,6 +59,7 @@ _SECRETS: Final = ("cluster_secret", "accepted_secret")
 _LISTS: Final = (
     "peers",
     "allowed_hosts",
+    "allowed_origins",
     "trusted_proxies",
     "backup_targets",
     "primary_addresses",
@@ -114,6 +116,9 @@ class _ProcessSettings(BaseSettings):
     """Comma-separated host names, without ports, by which clients also reach this server, such as a
     proxy or a container's host. A request for an unknown name gets 403 forbidden, because a web
     page may have sent it."""
+    allowed_origins: TextList = setting_field((), Subject.NETWORK)
+    """Comma-separated origins, such as https://app.example.com, whose pages may call Neo4j's HTTP
+    APIs (CORS)."""
     root_path: str | None = setting_field(None, Subject.NETWORK)
     """Path prefix under which a reverse proxy serves this server, such as /graph. The API pages and
     the dashboard link below it; requests are accepted with or without it."""
@@ -199,6 +204,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_address = field_validator(*_ADDRESSES)(check_address)
     _check_peers = field_validator("peers")(check_addresses)
     _check_hosts = field_validator("allowed_hosts")(check_hosts)
+    _check_origins = field_validator("allowed_origins")(check_origins)
     _check_root_path = field_validator("root_path")(check_root_path)
     _check_proxies = field_validator("trusted_proxies")(check_networks)
     _check_secrets = field_validator(*_SECRETS)(check_secret)

@@ -168,6 +168,13 @@ def check_hosts(value: tuple[str, ...]) -> tuple[str, ...]:
     return value
 
 
+def check_origins(value: tuple[str, ...]) -> tuple[str, ...]:
+    for origin in value:
+        if not re.fullmatch(r"https?://([\w.-]+|\[[0-9a-f:]+\])(:\d+)?", origin, re.ASCII):
+            raise ValueError(f"must be origins, like https://app.example.com, not {origin!r}")
+    return value
+
+
 def check_address(value: str | None) -> str | None:
     if value is not None:
         parse_address(value)

@@ -15,6 +15,7 @@ from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import response_type
+from kotoba_server.settings import NodeSettings
 from tests.fuzz.runs import KEY, serving
 
 QUERY, TX, TYPED = "/db/neo4j/query/v2", "/db/neo4j/tx", "application/vnd.neo4j.query"
@@ -289,3 +290,30 @@ async def test_basic_is_offered_to_programs_but_not_to_browsers(served):
     assert await challenges("POST", QUERY) == ["Bearer", "Basic"]
     assert await challenges("POST", QUERY, origin="http://localhost") == ["Bearer"]
     assert await challenges("GET", QUERY) == await challenges("POST", "/v1/cypher") == ["Bearer"]
+
+
+async def test_an_allowed_origin_may_call_only_the_apis_of_neo4j(served):
+    cluster, _ = served
+    origin, body = "https://app.example", {"statement": "RETURN 1"}
+    gateway = create_app(cluster, allowed_origins=[origin])
+    async with client_of(gateway, auth=("any", KEY), headers={"origin": origin}) as http:
+        preflight = {
+            "access-control-request-method": "POST",
+            "access-control-request-headers": "authorization",
+        }
+        for response in (
+            await http.options(QUERY, headers=preflight, auth=None),
+            await http.get("/", auth=None),
+            await http.post(QUERY, json=body),
+        ):
+            assert response.raise_for_status().headers["access-control-allow-origin"] == origin
+        assert "Basic" not in (await http.post(QUERY, auth=None)).headers["www-authenticate"]
+        assert (await http.post("/v1/cypher", json=body)).status_code == 403
+        for headers in {"origin": f"{origin}:8443"}, {"host": "app.example"}:
+            assert (await http.post(QUERY, json=body, headers=headers)).status_code == 403
+
+
+@pytest.mark.parametrize("origin", ["*", "null", "app.example", "https://app.example/"])
+def test_an_allowed_origin_is_a_scheme_and_a_host(origin):
+    with pytest.raises(ValueError, match="must be origins"):
+        NodeSettings(allowed_origins=origin)

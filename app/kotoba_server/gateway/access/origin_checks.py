@@ -15,12 +15,12 @@ from hashlib import sha256
 from typing import Final
 
 from starlette.middleware.cors import CORSMiddleware
-from starlette.types import ASGIApp, Scope
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from kotoba_server.gateway.problems import Forbidden
 from kotoba_server.request_ids import REQUEST_ID, note_id
 
-__all__ = ["MemberCors", "OriginChecks", "guards", "has_origin", "page_headers"]
+__all__ = ["ApplicationCors", "MemberCors", "OriginChecks", "guards", "has_origin", "page_headers"]
 
 _LOOPBACK: Final = re.compile(r"(.+\.)?localhost|127(\.\d{1,3}){3}|::1")
 _HOST: Final = re.compile(r"(?:\[([0-9a-fA-F:.]+)\]|([^\[\]:/@\s]+))(?::\d*)?")
@@ -124,6 +124,30 @@ class MemberCors(CORSMiddleware):
 
     def is_allowed_origin(self, origin: str) -> bool:
         return self._origins.is_member(origin)
+
+
+class ApplicationCors(CORSMiddleware):
+    """CORS middleware that opens Neo4j's APIs and discovery to the pages of ``origins``.
+
+    It removes the Origin header, which the later checks would refuse.
+    """
+
+    def __init__(self, app: ASGIApp, origins: Collection[str]) -> None:
+        async def without_origin(scope: Scope, receive: Receive, send: Send) -> None:
+            headers = [header for header in scope["headers"] if header[0] != b"origin"]
+            await app({**scope, "headers": headers, "origin_removed": True}, receive, send)
+
+        super().__init__(
+            without_origin,
+            allow_origins=[origin.lower() for origin in origins],
+            allow_methods=("GET", "POST", "DELETE"),
+            allow_headers=("*",),
+            expose_headers=("Location", "Neo4j-Cluster-Affinity", "Retry-After"),
+        )
+
+    def covers(self, scope: Scope) -> bool:
+        origin = dict(scope["headers"])[b"origin"].decode("latin-1")
+        return origin in self.allow_origins and ("is_neo4j" in scope or scope["path"] == "/")
 
 
 def page_headers(html: str) -> dict[str, str]:
