@@ -294,6 +294,9 @@ class CypherTransaction(Protocol):
     streamed results.
     """
 
+    is_implicit: bool
+    """Set it to let the first statement use ``IN TRANSACTIONS``. No rollback undoes its batches."""
+
     @property
     def id(self) -> str:
         """Its id in ``SHOW TRANSACTIONS``."""

@@ -22,6 +22,7 @@ from kotoba_server.gateway.access import Access, client_of, used_by
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import RateLimited
+from kotoba_server.gateway.schemas.neo4j import Neo4jNotificationsFilter
 from kotoba_server.query_log import log_failure
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ class _Entry:
     """In seconds of wall time, for the client's information."""
     is_read_only: bool
     is_busy: bool = False
+    notifications_filter: Neo4jNotificationsFilter | None = None
     used: set[tuple[Permission, str]] = field(default_factory=set)
     """The privileges that its statements needed."""
 

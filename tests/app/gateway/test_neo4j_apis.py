@@ -41,6 +41,11 @@ def client_of(gateway, **options):
     return httpx.AsyncClient(transport=transport, base_url="http://localhost", **options)
 
 
+async def begin(http, **fields):
+    """Return the path of a new transaction."""
+    return f"{QUERY}/tx/{(await http.post(f'{QUERY}/tx', json=fields)).json()['transaction']['id']}"
+
+
 def listed(*texts, **options):
     return {"statements": [{"statement": text, **options} for text in texts]}
 
@@ -317,3 +322,30 @@ async def test_an_allowed_origin_may_call_only_the_apis_of_neo4j(served):
 def test_an_allowed_origin_is_a_scheme_and_a_host(origin):
     with pytest.raises(ValueError, match="must be origins"):
         NodeSettings(allowed_origins=origin)
+
+
+async def test_an_implicit_transaction_may_begin_with_batches(served):
+    _, http = served
+    batches = {"statement": "UNWIND [1, 2] AS n CALL (n) { CREATE (:Batched) } IN TRANSACTIONS"}
+    path = await begin(http, txType="IMPLICIT")
+    assert (await http.post(path, json=batches)).status_code == 202
+    assert (await http.post(f"{path}/commit")).json()["bookmarks"]
+    for fields in {}, {"txType": "IMPLICIT", "statement": "CREATE (:RolledBack)"}:
+        refused = await http.post(await begin(http, **fields), json=batches)
+        assert outcome(refused) == (500, "TransactionStartFailed")
+    assert await values(http, "MATCH (n) RETURN labels(n), count(*)") == [[["Batched"], 2]]
+
+
+async def test_a_notifications_filter_lasts_for_its_transaction(served):
+    _, http = served
+    body = {"statement": "MATCH (n:Missing) RETURN n"}
+    for wanted, count in (
+        ({"minimumSeverityLevel": "WARNING"}, 1),
+        ({"minimumSeverityLevel": "OFF"}, 0),
+        ({"disabledCategories": ["UNRECOGNIZED"]}, 0),
+    ):
+        for response in (
+            await http.post(QUERY, json=body | {"notificationsFilter": wanted}),
+            await http.post(await begin(http, notificationsFilter=wanted), json=body),
+        ):
+            assert len(response.raise_for_status().json().get("notifications", ())) == count

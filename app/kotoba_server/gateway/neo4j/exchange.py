@@ -30,6 +30,7 @@ from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Draining, Forbidden, invalid
+from kotoba_server.gateway.schemas.neo4j import Neo4jNotificationsFilter
 from kotoba_server.gateway.transaction_metadata import isolation_in
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class Exchange:
         bytes_max = self._cluster.config.limits.cypher_response_bytes_max
         self.out: Final = Output(bytearray(), self.bodies.time_slice(), bytes_max)
         self.notifications: Final[list[Notification]] = []
+        self.notifications_filter: Neo4jNotificationsFilter | None = None
         self.commits = False
         """True if an error now leaves it open whether something was committed."""
         self.has_failed_reading = False
@@ -105,7 +107,7 @@ class Exchange:
         if name != SYSTEM_DATABASE and executor_of(self._scope).may("access", name):
             await self._cluster.find_database(name)
 
-    def begin(self) -> str:
+    def begin(self, *, is_implicit: bool = False) -> str:
         """Begin a transaction, and return its number."""
         if (name := database_of(self._scope)) != SYSTEM_DATABASE:
             with self._handlers.access.audit.noting_refusals(self._scope):
@@ -118,6 +120,9 @@ class Exchange:
         begun = self._handlers.begin(
             self._scope, self._timeout_ms, self._metadata, integer_ids=True, stream=True, **mode
         )
+        entry = self._handlers.transactions.entry(begun)
+        entry.transaction.is_implicit = is_implicit
+        entry.notifications_filter = self.notifications_filter
         return begun.rpartition("-")[2]
 
     def expires_at(self, number: str) -> float:
@@ -135,7 +140,9 @@ class Exchange:
             with transactions.using(self._id(number), self._scope) as transaction:
                 if not transaction.is_open:
                     raise NotFound(f"The transaction is not open: {transaction.end_error().detail}")
-                self._is_read_only = transactions.entry(transaction.id).is_read_only
+                entry = transactions.entry(transaction.id)
+                self._is_read_only = entry.is_read_only
+                self.notifications_filter = entry.notifications_filter
                 self._transaction = transaction
                 yield transaction
         except NotFound as error:
@@ -174,6 +181,11 @@ class Exchange:
                 body += form.head(statement.program.columns) + form.tail(None)
                 self.has_failed_reading = True
             raise
+        if (wanted := self.notifications_filter) is not None:
+            kept = (
+                note for note in result.notifications if wanted.admits(note.severity, note.category)
+            )
+            result = replace(result, notifications=tuple(kept))
         body += form.tail(result)
         self.notifications.extend(result.notifications)
         self.commits = False
@@ -223,6 +235,10 @@ class Exchange:
             if self._transaction is not None:
                 needs.require_transaction_on(database_of(scope), database)
                 self.commits, running = kind == "schema", self._transaction.run(statement)
+                if writes and statement.program.in_transactions:
+                    self.commits = True
+                    client = self._handlers.transactions.entry(self._transaction.id).client
+                    return await while_connected(self._receive, running, client.leave)
                 return await (running if self.commits else while_connected(self._receive, running))
             self.commits, client = writes, client_of(scope)
             client.wants_notifications, client.metadata = True, self._metadata

@@ -74,6 +74,9 @@ async def _query(
                 exchange.impersonate(query.impersonated_user)
             if step == "run" and not query.statement:
                 raise invalid("statement", "cannot be null or empty")
+            exchange.notifications_filter = (
+                query.notifications_filter or exchange.notifications_filter
+            )
             time_slice = exchange.out.time_slice
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
             if not number:
@@ -83,7 +86,8 @@ async def _query(
                 )
                 await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
             if step == "begin":
-                stack.enter_context(exchange.transaction(number := exchange.begin()))
+                number = exchange.begin(is_implicit=query.tx_type == "IMPLICIT")
+                stack.enter_context(exchange.transaction(number))
             if query.statement:
                 form = QueryFormat(media_type == TYPED, bool(query.include_counters))
                 await exchange.write(query.statement, parameters, form)

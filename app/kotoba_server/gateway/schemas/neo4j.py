@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
@@ -10,6 +10,7 @@ from pydantic.alias_generators import to_camel
 __all__ = [
     "Neo4jAnswer",
     "Neo4jErrors",
+    "Neo4jNotificationsFilter",
     "Neo4jQuery",
     "Neo4jResults",
     "Neo4jStatement",
@@ -32,6 +33,18 @@ _Flag = Annotated[bool | None, BeforeValidator(_unquoted)]
 
 class _Model(BaseModel):
     model_config = ConfigDict(strict=True, alias_generator=to_camel, defer_build=True)
+
+
+class Neo4jNotificationsFilter(_Model):
+    minimum_severity_level: Literal["OFF", "WARNING", "INFORMATION"] | None = None
+    disabled_categories: (
+        Annotated[list[Annotated[str, Field(max_length=32)]], Field(max_length=32, fail_fast=True)]
+        | None
+    ) = None
+
+    def admits(self, severity: str, category: str) -> bool:
+        is_severe = self.minimum_severity_level in (None, "INFORMATION", severity)
+        return is_severe and category not in (self.disabled_categories or ())
 
 
 class Neo4jQuery(_Model):
@@ -57,6 +70,11 @@ class Neo4jQuery(_Model):
     impersonated_user: Annotated[
         str | None, Field(description="Run as this user. It takes the privilege `IMPERSONATE`.")
     ] = None
+    tx_type: Annotated[
+        Literal["EXPLICIT", "IMPLICIT"] | None,
+        Field(description="`IMPLICIT` lets the first statement use `IN TRANSACTIONS`."),
+    ] = None
+    notifications_filter: Neo4jNotificationsFilter | None = None
 
 
 class Neo4jStatement(_Model):

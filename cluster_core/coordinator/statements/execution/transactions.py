@@ -66,6 +66,8 @@ _LEVELS: Final[dict[IsolationLevel, type[Isolation]]] = {
 class OpenTransaction:
     """An explicit transaction; implements ``cypher.statements.CypherTransaction``."""
 
+    is_implicit = False
+
     def __init__(
         self,
         context: StatementContext,
@@ -302,8 +304,8 @@ class OpenTransaction:
         statement.program.requirements.require_transaction_on(self._context.database)
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("a read-only transaction cannot write")
-        is_autonomous = statement.program.is_autonomous and not self._has_run
-        if statement.program.in_transactions and not is_autonomous:
+        may_batch = (self.is_implicit or statement.program.is_autonomous) and not self._has_run
+        if statement.program.in_transactions and not may_batch:
             raise NeedsImplicitTransaction
 
     # Streamed results.
