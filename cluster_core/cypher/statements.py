@@ -314,6 +314,10 @@ class CypherTransaction(Protocol):
         """
         ...
 
+    def renew(self) -> float:
+        """Restart the timeout, up to ``cypher_timeout_ms_max`` in all. Return the seconds left."""
+        ...
+
     async def commit(self) -> Timestamp:
         """Commit the transaction.
 

@@ -39,9 +39,14 @@ class _Entry:
     """In seconds of wall time, for the client's information."""
     is_read_only: bool
     is_busy: bool = False
+    has_idle_timeout: bool = False
     notifications_filter: Neo4jNotificationsFilter | None = None
     used: set[tuple[Permission, str]] = field(default_factory=set)
     """The privileges that its statements needed."""
+
+    def note_activity(self) -> None:
+        if self.has_idle_timeout:
+            self.expires_at = time.time() + self.transaction.renew()
 
 
 class OpenTransactions:
@@ -109,7 +114,9 @@ class OpenTransactions:
                 client = client_of(scope)
             require_still(client.principal, entry.used)
             entry.client.principal, entry.client.is_admin = client.principal, client.is_admin
+            entry.note_activity()
             yield entry.transaction
+            entry.note_activity()
             entry.used.update(used_by(scope))
         except BaseException as error:
             log_failure(scope, error)

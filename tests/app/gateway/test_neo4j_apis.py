@@ -1,6 +1,7 @@
 """Tests of Neo4j's HTTP APIs. ``tests/oracle/test_http_apis.py`` compares them with Neo4j."""
 
 import asyncio
+from datetime import datetime
 from itertools import groupby
 from unittest.mock import AsyncMock
 
@@ -9,6 +10,8 @@ import pytest
 from starlette.applications import Starlette
 from starlette.routing import Mount
 
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.coordinator.statements.execution import transactions
 from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
 from cluster_core.errors import Overloaded, Unreachable
 from kotoba_server.gateway.access import digest_of
@@ -349,3 +352,16 @@ async def test_a_notifications_filter_lasts_for_its_transaction(served):
             await http.post(await begin(http, notificationsFilter=wanted), json=body),
         ):
             assert len(response.raise_for_status().json().get("notifications", ())) == count
+
+
+async def test_each_request_restarts_the_default_timeout_up_to_the_limit(served, monkeypatch):
+    _, http = served
+
+    async def expiry(path, minute):
+        monkeypatch.setattr(transactions, "in_ms", lambda ms: in_ms(ms + 60_000 * minute))
+        return datetime.fromisoformat((await http.post(path)).json()["transaction"]["expires"])
+
+    default, chosen = await begin(http), await begin(http, maxExecutionTime=60)
+    for path, expected in (default, [10, 59]), (chosen, [0, 0]):
+        first, *later = [await expiry(path, minute) for minute in (0, 10, 600)]
+        assert [round((end - first).total_seconds() / 60) for end in later] == expected

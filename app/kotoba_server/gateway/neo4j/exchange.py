@@ -123,6 +123,7 @@ class Exchange:
         entry = self._handlers.transactions.entry(begun)
         entry.transaction.is_implicit = is_implicit
         entry.notifications_filter = self.notifications_filter
+        entry.has_idle_timeout = self._timeout_ms is None
         return begun.rpartition("-")[2]
 
     def expires_at(self, number: str) -> float:

@@ -67,6 +67,7 @@ class OpenTransaction:
     """An explicit transaction; implements ``cypher.statements.CypherTransaction``."""
 
     is_implicit = False
+    _renewed_ms = 0
 
     def __init__(
         self,
@@ -214,6 +215,14 @@ class OpenTransaction:
         self._session = max(self._session, result.timestamp)
         return replace(result, asked_session=self._session)
 
+    def renew(self) -> float:
+        left_ms = self._context.limits.cypher_timeout_ms_max - self._whole_ms - self._renewed_ms
+        added_ms = min(left_ms, int(1000 * (in_ms(self._whole_ms) - self._deadline)))
+        if self.is_open and added_ms > 0:
+            self._renewed_ms += added_ms
+            self._move_deadline(added_ms / 1000)
+        return self._deadline - asyncio.get_running_loop().time()
+
     # The end.
 
     async def commit(self) -> Timestamp:
@@ -293,8 +302,9 @@ class OpenTransaction:
         if self._activity.reason is not None:
             return self._activity.error()
         if self._has_expired:
+            open_ms = self._whole_ms + self._renewed_ms
             detail = (
-                f"the transaction was open for {self._whole_ms} ms, and is rolled back; raise the "
+                f"the transaction was open for {open_ms} ms, and is rolled back; raise the "
                 "server's cypher_timeout_ms, or begin it with a longer timeout"
             )
             return TooLarge.beyond("timeout_ms", self._whole_ms, detail)
