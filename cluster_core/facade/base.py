@@ -22,6 +22,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.server.database import Database
+from cluster_core.server.forwarding import Forwarding
 from cluster_core.server.health import (
     ServerView,
     groups_of,
@@ -61,6 +62,11 @@ class FacadeBase:
     def memory(self) -> MemoryBudget:
         """The memory budget of this server, on which its gateway draws too."""
         return self.lifecycle.memory
+
+    @property
+    def forwarding(self) -> Forwarding:
+        """The channel on which gateways pass requests to the server of their transaction."""
+        return self.lifecycle.forwarding
 
     @property
     def node(self) -> Server:

@@ -62,6 +62,7 @@ from cluster_core.server.authentication import Authentication
 from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
+from cluster_core.server.forwarding import Forwarding
 from cluster_core.server.health import ServerView, availability_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.local_store import LocalStore
@@ -164,6 +165,7 @@ class Lifecycle:
         self.authentication: Final = Authentication(
             config, self._repair, is_serving=lambda: self._is_serving, trouble=lambda: self._trouble
         )
+        self.forwarding: Final = Forwarding()
         self._first_number = 0
         self._latest: Timestamp = 0
 
@@ -461,6 +463,7 @@ class Lifecycle:
         self._diagnostics = Diagnostics(
             self._node, self._wall, self._surroundings, lambda: self._repair.status
         )
+        self.forwarding.attach(self._node.rpc)
         self._node.start()
         self.authentication.warn_if_ignored(initial_cluster)
 

@@ -67,6 +67,7 @@ from cluster_core.scan.access_path import Explanation, explain
 from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, Row, SearchResult, Statistics
 from cluster_core.server.diagnostics import Issue
+from cluster_core.server.forwarding import Forwarding
 from cluster_core.topology.placement.distribution import DistributionStats, NodeLoad
 
 TIMESTAMP = 1_795_447_000_123 << 16 | 7
@@ -169,6 +170,7 @@ class FakeDatabase:
 
     def __init__(self, limits: LimitConfig | None = None) -> None:
         self.config = ClusterConfig(limits=limits or LimitConfig())
+        self.forwarding = Forwarding()
         self.memory = MemoryBudget(2 << 30)
         self.calls: list[tuple[Any, dict[str, Any]]] = []
         self.failure: BaseException | None = None

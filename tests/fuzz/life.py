@@ -34,6 +34,7 @@ from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
+from cluster_core.server import forwarding
 from cluster_core.server.ready_servers import _READY
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
@@ -88,6 +89,7 @@ async def live(world: World) -> None:
         await _roll_back_updates(node, vertices)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await _deadlock(world, vertices)
+    await _forward_a_request(world)
     await read_everywhere(world, reads=8)
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
@@ -197,6 +199,26 @@ async def _deadlock(world: World, vertices: list[Digest]) -> None:
         await (idle := Session(node)).run(text, all=halves[0][:1])
         await update(world.nodes[2], vertices[0], passed=node.name)
         await idle.rollback()
+
+
+class _EchoGateway:
+    def holds(self, transaction: str) -> bool:
+        return True
+
+    async def respond(self, head: bytes, read: forwarding.Read) -> tuple[bytes, bytes]:
+        return head, await read()
+
+
+async def _forward_a_request(world: World) -> None:
+    async def forward(cluster: KotobaCluster) -> None:
+        peer = await cluster.forwarding.find_owner("neo4j-transaction-1", None)
+        body = partial(asyncio.sleep, 0, b"body")
+        assert await cluster.forwarding.forward(peer, b"head", body) == (b"head", b"body")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(forwarding, "CHUNK_BYTES", 3)
+        patch.setattr(world.nodes[1].cluster.forwarding, "local", _EchoGateway())
+        await world.nodes[0].ask(forward)
 
 
 async def _use_a_named_graph(cluster: KotobaCluster) -> None:

@@ -48,6 +48,7 @@ from kotoba_server.gateway.databases import document_prefix, with_neo4j_database
 from kotoba_server.gateway.discovery import cors_headers, discovery
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.neo4j.affinity import ForwardedRequests
 from kotoba_server.gateway.neo4j.errors import error_json, errors_response
 from kotoba_server.gateway.parsing.bodies import Bodies, release_body
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
@@ -345,6 +346,9 @@ class Gateway:
         """Lets the HTTP server serve a point read without creating a task."""
         self._handlers: DataHandlers = api.state.handlers
         self._in_flight = 0
+        self.database.forwarding.local = ForwardedRequests(
+            self.database, self._handlers.transactions, self._admit
+        )
 
     @property
     def is_draining(self) -> bool:

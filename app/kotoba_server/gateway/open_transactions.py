@@ -85,6 +85,9 @@ class OpenTransactions:
     def entry(self, id: str) -> _Entry:
         return self._entries[id]
 
+    def holds(self, id: str) -> bool:
+        return id in self._entries
+
     def any_open(self) -> bool:
         return any(entry.transaction.is_open for entry in self._entries.values())
 

@@ -53,6 +53,7 @@ from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult, SearchResult
 from cluster_core.server.diagnostics import Issue
+from cluster_core.server.forwarding import Forwarding
 from cluster_core.topology.placement.distribution import DistributionStats
 
 if TYPE_CHECKING:
@@ -298,6 +299,8 @@ class Database(Graph, Protocol):
     def node_id(self) -> NodeId: ...
     @property
     def memory(self) -> MemoryBudget: ...
+    @property
+    def forwarding(self) -> Forwarding: ...
 
     def authenticate_key(
         self, digest: Digest | None, *, may_be_old: bool = False

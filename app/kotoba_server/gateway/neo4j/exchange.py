@@ -137,17 +137,21 @@ class Exchange:
         """Any error rolls it back."""
         self._handlers.access.check(self._scope)
         transactions = self._handlers.transactions
+        detail = "No reachable server has this transaction. It may have ended"
         try:
             with transactions.using(self._id(number), self._scope) as transaction:
                 if not transaction.is_open:
-                    raise NotFound(f"The transaction is not open: {transaction.end_error().detail}")
+                    detail = f"The transaction is not open: {transaction.end_error().detail}"
+                    raise NotFound(detail)
                 entry = transactions.entry(transaction.id)
                 self._is_read_only = entry.is_read_only
                 self.notifications_filter = entry.notifications_filter
                 self._transaction = transaction
                 yield transaction
-        except NotFound as error:
-            raise (error if self._transaction else TransactionNotFound(error.detail)) from None
+        except NotFound:
+            if self._transaction:
+                raise
+            raise TransactionNotFound(detail) from None
 
     def rollback(self, number: str) -> None:
         with self.transaction(number) as transaction:

@@ -21,8 +21,10 @@ from orjson import dumps
 from pydantic import BaseModel
 
 from cluster_core.catalog.databases import DatabaseNotFound
+from cluster_core.common.types import name_of
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from kotoba_server.gateway.access.proxies import root_url
+from kotoba_server.gateway.neo4j.affinity import AFFINITY, response_of_owner
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
@@ -51,7 +53,7 @@ _Handler = Callable[[Request, _Step, Exchange, Allocation], Awaitable[Response]]
 
 _KEPT_STATUSES: Final = (401, 413, 415, 429, 503)
 """Proxies and clients act on these, so they are not replaced by Neo4j's 200 or 400."""
-_REFUSALS: Final = (400, 403, 404, 422, 500, *_KEPT_STATUSES)
+_REFUSALS: Final = (400, 403, 404, 422, 500, 504, *_KEPT_STATUSES)
 _BOOKMARKS: Final = msgspec.json.Decoder(list[str])
 
 router: Final = APIRouter(prefix="/db/{database}", route_class=RawRoute, tags=["neo4j"])
@@ -223,7 +225,7 @@ def _results(
         summary["notifications"] = msgspec.to_builtins(exchange.notifications)
     headers = {}
     if number and step != "run":
-        root = root_url(request.scope)
+        root = request.scope.get("entry_url") or root_url(request.scope)
         url = f"{root}/db/{quote(request.path_params['database'])}/tx/{quote(number)}"
         summary["commit"] = f"{url}/commit"
         headers = {"Location": url} if step == "begin" else {}
@@ -260,9 +262,14 @@ class _StatementsBody:
 
 def _add(handler: _Handler, step: _Step, path: str, summary: str) -> None:
     async def endpoint(request: Request) -> Response:
+        if "{id}" in path and (forwarded := await response_of_owner(request)):
+            return forwarded
         exchange = Exchange(request)
         with closing(Allocation(exchange.bodies.parameter_memory)) as allocation:
-            return await handler(request, step, exchange, allocation)
+            response = await handler(request, step, exchange, allocation)
+        if step in ("begin", "continue"):
+            response.headers[AFFINITY] = name_of(request.app.state.database.node_id)
+        return response
 
     is_query, is_rollback = handler is _query, step == "rollback"
     inputs: list[type] = [_InTransaction if "{id}" in path else _InDatabase]

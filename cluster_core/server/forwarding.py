@@ -1,0 +1,172 @@
+"""Request forwarding: carries a client's request to the server that has its open transaction.
+
+::
+
+    client ──► entry server                      owner
+                   ├──── forward.holds ────────────►│   has it the transaction?
+                   ├──── forward.request ──────────►│   lasts until the response
+                   │◄─── forward.read ──────────────┤   each chunk of the request body
+                   │◄─── forward.write ─────────────┤   each chunk of the response but the last
+
+A request has one chunk in flight, so a large body cannot fill the queue that Raft shares. Nothing
+is retried, so a request runs at most once. Only the gateways interpret the bytes.
+
+No cluster version is needed: a server of an earlier release fails ``forward.holds``, and so is
+never sent a request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+import msgspec
+
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.types import NodeId, NodeName, name_of
+from cluster_core.errors import InternalError, KotobaError, NotFound, OutcomeUnknown, Unavailable
+from cluster_core.replication.messaging.methods import EMPTY, RAW, TEXT, Method
+from cluster_core.replication.messaging.rpc import PeerRpc
+
+__all__ = ["Forwarding", "Read", "TransactionOwner"]
+
+CHUNK_BYTES: Final = 256 << 10
+LOOKUP_S_MAX: Final = 5.0
+REQUEST_S_MAX: Final = 7 * 86_400.0
+"""A last resort. The owner applies the timeouts, and probes detect a lost call."""
+
+Read = Callable[[], Awaitable[bytes]]
+"""Waits for the next event of the client: a chunk of its body, or its disconnection."""
+
+
+class TransactionOwner(Protocol):
+    """The gateway of a server, which keeps transactions between their requests."""
+
+    def holds(self, transaction: str) -> bool: ...
+
+    async def respond(self, head: bytes, read: Read) -> tuple[bytes, bytes]:
+        """Return the head and the body of the response."""
+        ...
+
+
+class _Chunk(msgspec.Struct, array_like=True, frozen=True):
+    request: int
+    data: bytes
+
+
+class _Reply(msgspec.Struct, array_like=True, frozen=True):
+    head: bytes
+    last_chunk: bytes
+
+
+class _Pending(NamedTuple):
+    read: Read
+    response: bytearray
+
+
+_HOLDS: Final = Method("forward.holds", TEXT, bool)
+_REQUEST: Final = Method("forward.request", _Chunk, _Reply, cancellable=True, probed=True)
+_READ: Final = Method("forward.read", int, RAW, cancellable=True, probed=True)
+_WRITE: Final = Method("forward.write", _Chunk, EMPTY, cancellable=True, probed=True)
+
+
+class Forwarding:
+    """Both ends of forwarding on one server. Its gateway registers as ``local``."""
+
+    def __init__(self) -> None:
+        self.local: TransactionOwner | None = None
+        self._rpc: PeerRpc | None = None
+        self._pending: dict[tuple[NodeId, int], _Pending] = {}
+        self._responding: set[asyncio.Task[tuple[bytes, bytes]]] = set()
+
+    def attach(self, rpc: PeerRpc) -> None:
+        """Use ``rpc`` from now on. A server has a new one whenever it reopens its store."""
+        self._rpc = rpc
+        rpc.serve(_HOLDS, self._serve_holds)
+        rpc.serve(_REQUEST, partial(self._serve_request, rpc))
+        rpc.serve(_READ, self._serve_read)
+        rpc.serve(_WRITE, self._serve_write)
+
+    # The entry server.
+
+    async def find_owner(self, transaction: str, name: NodeName | None) -> NodeId | None:
+        """Return the peer that holds a transaction, if any.
+
+        With a ``name``, ask only that server, and raise Unavailable if it does not respond.
+        """
+        if (rpc := self._rpc) is None or name == name_of(rpc.node_id):
+            return None
+
+        async def ask(peer: NodeId) -> tuple[NodeId, bool | None]:
+            try:
+                return peer, await rpc.call(peer, _HOLDS, transaction, within(LOOKUP_S_MAX))
+            except KotobaError as error:
+                return peer, False if isinstance(error, InternalError) else None
+
+        calls = [spawn(ask(peer)) for peer in sorted(rpc.peers) if name in (None, name_of(peer))]
+        holds = None
+        try:
+            for call in asyncio.as_completed(calls):
+                peer, holds = await call
+                if holds:
+                    return peer
+        finally:
+            for task in calls:
+                task.cancel()
+        if name is not None and holds is None:
+            raise Unavailable("The server of this transaction is unreachable. Begin a new one")
+        return None
+
+    async def forward(self, owner: NodeId, head: bytes, read: Read) -> tuple[bytes, bytearray]:
+        """Return the owner's response. Only NoLeader means that the request was not executed."""
+        assert self._rpc is not None
+        number, response = self._rpc.new_id(), bytearray()
+        self._pending[owner, number] = _Pending(read, response)
+        try:
+            reply = await self._rpc.call(
+                owner, _REQUEST, _Chunk(number, head), within(REQUEST_S_MAX)
+            )
+        finally:
+            del self._pending[owner, number]
+        response += reply.last_chunk
+        return reply.head, response
+
+    async def _serve_read(self, owner: NodeId, number: int) -> bytes:
+        return await self._request(owner, number).read()
+
+    async def _serve_write(self, owner: NodeId, chunk: _Chunk) -> None:
+        self._request(owner, chunk.request).response.extend(chunk.data)
+
+    def _request(self, owner: NodeId, number: int) -> _Pending:
+        if (pending := self._pending.get((owner, number))) is None:
+            raise NotFound("the forwarded request has ended")
+        return pending
+
+    # The owner.
+
+    async def _serve_holds(self, entry: NodeId, transaction: str) -> bool:
+        return self.local is not None and self.local.holds(transaction)
+
+    async def _serve_request(self, rpc: PeerRpc, entry: NodeId, head: _Chunk) -> _Reply:
+        if self.local is None:
+            raise NotFound("this server has no gateway")
+        deadline = within(REQUEST_S_MAX)
+
+        async def read() -> bytes:
+            return await rpc.call(entry, _READ, head.request, deadline)
+
+        # The loss of the entry server must not interrupt a commit. It makes ``read`` fail instead.
+        response_head, body = await asyncio.shield(
+            spawn(self.local.respond(head.data, read), self._responding)
+        )
+        start = 0
+        while (end := start + CHUNK_BYTES) < len(body):
+            try:
+                await rpc.call(entry, _WRITE, _Chunk(head.request, body[start:end]), deadline)
+            except KotobaError as error:
+                raise OutcomeUnknown(error.detail) from None
+            start = end
+        return _Reply(response_head, body[start:])

@@ -1,0 +1,143 @@
+"""Tests of HTTP transactions whose requests reach another server than the one that began them."""
+
+import asyncio
+import random
+from contextlib import AsyncExitStack, closing
+
+import httpx
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
+from cluster_core.server.forwarding import CHUNK_BYTES
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.gateway.main import create_app
+from kotoba_server.gateway.neo4j.affinity import AFFINITY
+from kotoba_server.peers.transport import HttpTransport
+from kotoba_server.query_log import LogFile, QueryLog
+from tests.app.gateway.test_neo4j_apis import TX, begin, listed, outcome, values
+from tests.app.query_log.logged_server import PASSWORD, LoggedServer, new_user
+from tests.app.test_database_isolation import CONFIG, ROOT_KEY
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def servers(tmp_path):
+    """Two servers in this process. Only the second is behind a proxy."""
+    addresses, servers = [f"{HOST}:{port}" for port in free_ports(2)], []
+    proxied = {"trusted_proxies": [HOST], "hosts": ["graph.example"], "root_path": "/graph"}
+    async with AsyncExitStack() as stack:
+        for name, address, options in zip(
+            ("owner", "entry"), addresses, ({}, proxied), strict=True
+        ):
+            transport = HttpTransport(random=random.Random(0))
+            cluster = KotobaCluster(name, CONFIG, peers=addresses, transport=transport)
+            file = stack.enter_context(closing(LogFile(tmp_path / name)))
+            transport.app = gateway = create_app(cluster, query_log=QueryLog(file), **options)
+            await cluster.start(address)
+            stack.push_async_callback(cluster.stop)
+            client = httpx.AsyncClient(
+                base_url=f"http://{address}", auth=("root", ROOT_KEY), trust_env=False, timeout=60
+            )
+            await stack.enter_async_context(client)
+            servers.append(LoggedServer(cluster, gateway, client, None))
+        for server in servers:
+            await server.cluster.ready()
+        yield servers
+
+
+async def until(condition):
+    await asyncio.to_thread(eventually, condition, 60)
+
+
+async def test_a_request_keeps_its_users_and_read_policy_and_is_logged_once(servers):
+    owner, entry = servers
+    await entry.administer(
+        *map(new_user, ("service", "bob")),
+        "CREATE ROLE analyst",
+        "DENY READ {salary} ON GRAPH * TO analyst",
+        "GRANT ROLE analyst, reader TO bob",
+        "CREATE ROLE proxy",
+        "GRANT IMPERSONATE (bob) ON DBMS TO proxy",
+        "GRANT ROLE proxy, admin TO service",
+        "CREATE ({name: 'Eve', salary: 1})",
+    )
+    await owner.administer("CREATE ROLE last")  # it has now applied the commands before
+    owner.client.auth = entry.client.auth = "service", PASSWORD
+    path, read = (
+        await begin(owner.client, impersonatedUser="bob"),
+        "MATCH (n) RETURN n.name, n.salary",
+    )
+    response = await entry.client.post(
+        path, json={"statement": read}, headers={"x-forwarded-for": "192.0.2.7"}
+    )
+    assert response.json()["data"]["values"] == [["Eve", None]]
+    assert response.headers[AFFINITY] == "owner"
+    assert owner.new_lines("query", "executingUser", "source") == [
+        (read, "bob", "http 192.0.2.7:0 user:service")
+    ]
+    assert (await entry.post("bob", f"{path}/commit")).status_code == 404
+    assert (await entry.post("service", path, statement="CREATE ()")).status_code == 403
+    assert entry.new_lines() == []
+
+
+async def test_a_large_request_passes_between_stopping_servers_in_any_database(servers):
+    owner, entry = servers
+    await owner.cluster.create_database("shop")
+    path = httpx.URL((await owner.client.post("/db/shop/tx")).headers["location"]).path
+    for server in servers:
+        server.gateway.refuse_new_work()
+    text = random.Random(0).randbytes(2 * CHUNK_BYTES).hex()
+    body = listed("CREATE () RETURN $text", parameters={"text": text})
+    headers = {"host": "graph.example", "x-forwarded-proto": "https"}
+    answer = (await entry.client.post(f"/graph{path}", json=body, headers=headers)).json()
+    assert answer["results"][0]["data"][0]["row"] == [text]
+    assert answer["commit"] == f"https://graph.example/graph{path}/commit"
+    assert (await entry.client.post(f"{path}/commit")).json()["errors"] == []
+    assert (await entry.cluster.execute_cypher("USE shop MATCH (n) RETURN count(n)")).rows == [[1]]
+
+
+async def test_only_an_unreachable_owner_invites_a_retry(servers):
+    owner, entry = servers
+    for name, status in ("", 404), ("owner", 404), ("entry", 404), ("gone", 503):
+        assert (await entry.client.post(f"{TX}/1", headers={AFFINITY: name})).status_code == status
+    assert len(entry.new_lines()) == 4
+    path = await begin(owner.client)
+    owner.cluster.node.rpc.unregister("forward.holds")  # as in an earlier release
+    assert (await entry.client.post(path)).status_code == 404
+    assert (await owner.client.post(f"{path}/commit")).status_code == 202
+
+
+async def test_a_client_that_disconnects_stops_its_statement(servers):
+    owner, entry = servers
+    endless = "UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b "
+    running = owner.cluster.node.activity.local.running
+    for rest in "RETURN sum(a % b)", "CALL () { CREATE () } IN TRANSACTIONS OF 1 ROW":
+        path = await begin(owner.client, txType="IMPLICIT", maxExecutionTime=3_600)
+        (activity,) = running.values()
+        request = asyncio.create_task(entry.client.post(path, json={"statement": endless + rest}))
+        await until(lambda activity=activity: activity.statement_text)
+        request.cancel()
+        await until(lambda: not (running or owner.gateway.is_busy() or entry.gateway.is_busy()))
+
+
+async def test_a_commit_outlasts_a_broken_connection_and_its_outcome_is_unknown(
+    servers, monkeypatch
+):
+    owner, entry = servers
+    commit = OpenTransaction.commit
+
+    async def commit_after_a_break(transaction):
+        for near, far in (owner, entry), (entry, owner):
+            near.cluster.node.rpc.on_peer_down(far.cluster.node.node_id)
+            near.cluster.node.rpc.on_peer_up(far.cluster.node.node_id)
+        await asyncio.sleep(0)
+        return await commit(transaction)
+
+    monkeypatch.setattr(OpenTransaction, "commit", commit_after_a_break)
+    path = await begin(owner.client, statement="CREATE ()")
+    assert outcome(await entry.client.post(f"{path}/commit")) == (504, "TransactionCommitFailed")
+    await until(lambda: not owner.gateway.is_busy())
+    assert await values(entry.client, "MATCH (n) RETURN count(n)") == [[1]]
