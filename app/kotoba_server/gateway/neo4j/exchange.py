@@ -240,7 +240,7 @@ class Exchange:
             if self._transaction is not None:
                 needs.require_transaction_on(database_of(scope), database)
                 self.commits, running = kind == "schema", self._transaction.run(statement)
-                if writes and statement.program.in_transactions:
+                if writes and self._transaction.is_implicit and statement.program.in_transactions:
                     self.commits = True
                     client = self._handlers.transactions.entry(self._transaction.id).client
                     return await while_connected(self._receive, running, client.leave)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -198,7 +199,9 @@ class OpenTransaction:
     async def _run_batches(self, statement: Statement) -> CypherResult:
         """Each batch has a statement's timeout. That of the transaction starts again afterwards."""
         self._timers.clear(self._expire)
-        usage = self._activity.begin_statement(statement)
+        usage, client = self._activity.begin_statement(statement), self._activity.client
+        if self.is_implicit:
+            client.on_gone = partial(self._activity.terminate, "because its client stopped waiting")
         try:
             with self._admission.statement(self._activity):
                 batches = Batches(self._context, self._step_ms, self._activity)
@@ -206,6 +209,8 @@ class OpenTransaction:
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
+        finally:
+            client.on_gone = None
         self._activity.end_statement(statement, None)
         self._activity.require_alive()
         self._require_open()
