@@ -404,6 +404,7 @@ class BoltHandler:
             client=client,
             isolation=self._mode.isolation,
         )
+        self._transaction.is_implicit = options.tx_type == "IMPLICIT"
 
     def _new_client(self, options: Options) -> ClientInfo:
         client = self._client = client_of(self._scope)
@@ -468,7 +469,8 @@ class BoltHandler:
                 statement.program.requirements.require_transaction_on(
                     self._transaction_database, self._session_database
                 )
-                self._commits = kind == "schema"
+                batches = self._transaction.is_implicit and statement.program.in_transactions
+                self._commits = kind == "schema" or (writes and batches)
                 with self._interruptible():
                     return await self._transaction.run(statement)
             self._commits = writes

@@ -95,6 +95,8 @@ class Options(NotificationOptions, frozen=True):
     db: str | None = None
     imp_user: str | None = None
     tx_metadata: dict[str, Any] | None = None
+    tx_type: Any = None
+    """JDBC begins its auto-commit transactions with ``IMPLICIT``."""
 
 
 class RowRange(msgspec.Struct, frozen=True):
