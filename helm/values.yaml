@@ -45,6 +45,8 @@ tls:
 
 service:
   type: ClusterIP
+  # Keeps a client on one pod, as transactions of /v1/cypher need. None spreads its connections.
+  sessionAffinity: ClientIP
   annotations: {}
   # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
   externalHost: ""

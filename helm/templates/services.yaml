@@ -19,6 +19,7 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
+  sessionAffinity: {{ .Values.service.sessionAffinity | default "ClientIP" }}
   selector: {{- include "kotoba.selector" . | nindent 4 }}
   ports:
     - {name: https, port: 8080}
