@@ -29,6 +29,7 @@ PREREQUISITES: Final = {
     "linux": "Linux, for /proc",
     "logrotate": "logrotate",
     "maven": "Maven, and a JDK 21 or newer",
+    "nginx": "nginx",
     "prometheus": "Prometheus, with promtool",
     "python3.14": "Python 3.14, as python3.14 on the PATH",
     "root": "root, with mount, unshare and ip",

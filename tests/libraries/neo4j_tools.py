@@ -36,11 +36,11 @@ def run(*command, **options):
     return done.stdout
 
 
-def download_jars(folder):
+def download_jars(folder, pom=POM):
     require("maven", "mvn", "java")
     listing = folder / "classpath"
     maven = ("mvn", "--quiet", "--batch-mode", f"-Dmdep.outputFile={listing}", CLASS_PATH_GOAL)
-    run(*maven, cwd=POM.parent, env=os.environ | {"JDK_JAVA_OPTIONS": " ".join(JVM_OPTIONS)})
+    run(*maven, cwd=pom.parent, env=os.environ | {"JDK_JAVA_OPTIONS": " ".join(JVM_OPTIONS)})
     return listing.read_text().split(os.pathsep)
 
 
