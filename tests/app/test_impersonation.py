@@ -152,3 +152,12 @@ async def test_a_revocation_terminates_idle_transactions(server, revocation):
     commit = f"{QUERY}/tx/{begun.json()['transaction']['id']}/commit"
     assert (await server.post("service", commit)).status_code in (401, 403)
     assert (await server.cluster.execute_cypher(COUNT)).rows == [[0]]
+
+
+async def test_the_query_log_names_the_target_of_a_refused_impersonation(server):
+    await server.post("bob", QUERY, statement=COUNT, impersonatedUser="ada")
+    async with server.driver("bob") as driver:
+        await rows(driver, COUNT)  # it has a routing table from now on
+        with pytest.raises(Forbidden):
+            await driver.execute_query(COUNT, database_="neo4j", impersonated_user_="nobody")
+    assert [line.get("requestedUser") for line in server.new_lines()] == ["ada", None, "nobody"]

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["Entry", "QueryLog", "log_failure", "log_statement"]
 
 _AS_LINE: Final = orjson.OPT_APPEND_NEWLINE
+_NAME_CHARACTERS_MAX: Final = 100
 
 
 class QueryLog:
@@ -63,6 +64,8 @@ class Entry:
     metadata: Mapping[str, Any] | None = None
     unparsed: str | None = None
     """The text of a statement before :meth:`watch`. It takes the place of ``query``."""
+    requested_user: str | None = None
+    """The target of an impersonation that has not been granted."""
     is_watching = False
     _event: str | None = None
     """The event of the line that it has written."""
@@ -116,6 +119,8 @@ class Entry:
             "annotationData": abridged_map(self.metadata) if self.metadata else {},
             "failureReason": None if error is None else _code_of(error),
         }
+        if self.requested_user is not None:
+            fields["requestedUser"] = self.requested_user[:_NAME_CHARACTERS_MAX]
         try:
             line = orjson.dumps(fields, option=_AS_LINE)
         except orjson.JSONEncodeError:  # a lone surrogate, which only an escape can represent

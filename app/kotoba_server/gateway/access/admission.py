@@ -143,14 +143,16 @@ class Access:
         A transaction that continues passes its user's ``uid``, which a later namesake lacks.
         """
         target = self._database.impersonated(identity_of(scope), name)
+        if (entry := scope["state"].get("logged")) is not None:
+            entry.requested_user = name
         if target is None or uid not in (None, target.uid):
             raise Forbidden(  # the same for every cause, so that it reveals no user
                 "Cannot impersonate this user. It takes the privilege IMPERSONATE, and an active "
                 "user who is no administrator"
             )
         scope["state"]["impersonated"] = target
-        if (entry := scope["state"].get("logged")) is not None:
-            entry.impersonated = target
+        if entry is not None:
+            entry.impersonated, entry.requested_user = target, None
 
     def authorizing_statement(
         self, scope: Scope, statement: Statement, database: str
