@@ -161,3 +161,10 @@ async def test_the_query_log_names_the_target_of_a_refused_impersonation(server)
         with pytest.raises(Forbidden):
             await driver.execute_query(COUNT, database_="neo4j", impersonated_user_="nobody")
     assert [line.get("requestedUser") for line in server.new_lines()] == ["ada", None, "nobody"]
+
+
+async def test_a_refusal_says_that_the_target_must_change_the_password(server):
+    await server.administer("ALTER USER ada SET PASSWORD CHANGE REQUIRED")
+    for caller, learns_it in ("service", True), ("bob", False):
+        refused = await server.post(caller, QUERY, statement=COUNT, impersonatedUser="ada")
+        assert (refused.status_code, "'ada', who must" in refused.text) == (403, learns_it)

@@ -18,6 +18,7 @@ from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import Permission, Principal
+from cluster_core.errors import PasswordChangeRequired
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
@@ -149,6 +150,11 @@ class Access:
             raise Forbidden(  # the same for every cause, so that it reveals no user
                 "Cannot impersonate this user. It takes the privilege IMPERSONATE, and an active "
                 "user who is no administrator"
+            )
+        if target.must_change_password:
+            raise PasswordChangeRequired(
+                f"Cannot impersonate user '{target.name}', who must first change their password. "
+                "An administrator can waive that with ALTER USER … SET PASSWORD CHANGE NOT REQUIRED"
             )
         scope["state"]["impersonated"] = target
         if entry is not None:
