@@ -115,6 +115,8 @@ def _query_log(settings: NodeSettings) -> Iterator[QueryLog | None]:
         file = LogFile(path)
     except OSError as error:
         why = (error.strerror or str(error)).lower()
+        if isinstance(error, FileExistsError):
+            why = f"{error.filename} is not a folder"
         raise CommandFailed(f"--query-log-dir: cannot write {path}: {why}", exit_code=2) from None
     with closing(file):
         yield QueryLog(file)

@@ -8,7 +8,10 @@ from contextlib import closing
 
 import pytest
 
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.serve import _query_log
 from kotoba_server.query_log import LogFile, log_file
+from kotoba_server.settings import NodeSettings
 from tests.waiting import eventually
 
 
@@ -61,3 +64,12 @@ def test_a_stalled_disk_fills_the_queue(file, monkeypatch):
     assert file.problem() == "its disk does not keep up"
     resumed.set()
     eventually(lambda: file.problem() is None, 60)
+
+
+def test_a_file_in_place_of_the_folder_is_named(tmp_path):
+    (file := tmp_path / "queries.log").touch()
+    with (
+        pytest.raises(CommandFailed, match=r"queries\.log is not a folder"),
+        _query_log(NodeSettings(query_log_dir=file)),
+    ):
+        pass
