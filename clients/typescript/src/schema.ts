@@ -1402,7 +1402,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Name, version and links */
+        /**
+         * Name, version and links
+         * @description Returns `Root`. If the cluster needs credentials and the request has none, it returns `Discovery`.
+         */
         get: operations["root"];
         put?: never;
         post?: never;
@@ -2154,7 +2157,7 @@ export interface components {
         };
         /**
          * AuthConfig
-         * @description Present with single sign-on. A request without credentials then gets only Neo4j's fields.
+         * @description Present with single sign-on.
          */
         AuthConfig: {
             /** Oidc Providers */
@@ -3253,6 +3256,43 @@ export interface components {
         /** @enum {string} */
         Direction: "out" | "in" | "both";
         /**
+         * Discovery
+         * @description Neo4j's discovery document, which needs no credentials.
+         */
+        Discovery: {
+            /**
+             * Query
+             * @default
+             */
+            query?: string;
+            /**
+             * Transaction
+             * @default
+             */
+            transaction?: string;
+            /**
+             * Bolt Direct
+             * @default
+             */
+            bolt_direct?: string;
+            /**
+             * Bolt Routing
+             * @default
+             */
+            bolt_routing?: string;
+            /**
+             * Neo4J Version
+             * @default
+             */
+            neo4j_version?: string;
+            /**
+             * Neo4J Edition
+             * @default
+             */
+            neo4j_edition?: string;
+            auth_config?: components["schemas"]["AuthConfig"] | null;
+        };
+        /**
          * Distribution
          * @description The balance of replicas and leaders across servers.
          */
@@ -4336,6 +4376,13 @@ export interface components {
             /** Errors */
             errors: components["schemas"]["Neo4jError"][];
         };
+        /** Neo4jNotificationsFilter */
+        Neo4jNotificationsFilter: {
+            /** Minimumseveritylevel */
+            minimumSeverityLevel?: ("OFF" | "WARNING" | "INFORMATION") | null;
+            /** Disabledcategories */
+            disabledCategories?: string[] | null;
+        };
         /**
          * Neo4jQuery
          * @description A request of the Query API. In an explicit transaction, the statement may be absent.
@@ -4379,6 +4426,12 @@ export interface components {
              * @description Run as this user. It takes the privilege `IMPERSONATE`.
              */
             impersonatedUser?: string | null;
+            /**
+             * Txtype
+             * @description `IMPLICIT` lets the first statement use `IN TRANSACTIONS`.
+             */
+            txType?: ("EXPLICIT" | "IMPLICIT") | null;
+            notificationsFilter?: components["schemas"]["Neo4jNotificationsFilter"] | null;
         };
         /**
          * Neo4jResults
@@ -5365,19 +5418,8 @@ export interface components {
         };
         /** Root */
         Root: {
-            /** Name */
-            name: string;
-            /** Version */
-            version: string;
-            /** Node Id */
-            node_id: string;
-            /** Links */
-            links: {
-                [key: string]: string;
-            };
             /**
              * Query
-             * @description Neo4j's discovery, like the fields that follow.
              * @default
              */
             query?: string;
@@ -5407,7 +5449,18 @@ export interface components {
              */
             neo4j_edition?: string;
             auth_config?: components["schemas"]["AuthConfig"] | null;
+            /** Name */
+            name: string;
+            /** Version */
+            version: string;
+            /** Node Id */
+            node_id: string;
+            /** Links */
+            links: {
+                [key: string]: string;
+            };
         };
+        RootOrDiscovery: components["schemas"]["Root"] | components["schemas"]["Discovery"];
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
         /**
          * RunningTransaction
@@ -6350,6 +6403,7 @@ export type DatabasesAnswer = components['schemas']['DatabasesAnswer'];
 export type DeleteEdge = components['schemas']['DeleteEdge'];
 export type DeleteNode = components['schemas']['DeleteNode'];
 export type Direction = components['schemas']['Direction'];
+export type Discovery = components['schemas']['Discovery'];
 export type Distribution = components['schemas']['Distribution'];
 export type Edge = components['schemas']['Edge'];
 export type EdgesAnswer = components['schemas']['EdgesAnswer'];
@@ -6399,6 +6453,7 @@ export type Negation = components['schemas']['Negation'];
 export type Neo4jAnswer = components['schemas']['Neo4jAnswer'];
 export type Neo4jError = components['schemas']['Neo4jError'];
 export type Neo4jErrors = components['schemas']['Neo4jErrors'];
+export type Neo4jNotificationsFilter = components['schemas']['Neo4jNotificationsFilter'];
 export type Neo4jQuery = components['schemas']['Neo4jQuery'];
 export type Neo4jResults = components['schemas']['Neo4jResults'];
 export type Neo4jStatement = components['schemas']['Neo4jStatement'];
@@ -6442,6 +6497,7 @@ export type Restore = components['schemas']['Restore'];
 export type RestoreNote = components['schemas']['RestoreNote'];
 export type RestoreRequest = components['schemas']['RestoreRequest'];
 export type Root = components['schemas']['Root'];
+export type RootOrDiscovery = components['schemas']['RootOrDiscovery'];
 export type Row = components['schemas']['Row'];
 export type RunningTransaction = components['schemas']['RunningTransaction'];
 export type RunningTransactions = components['schemas']['RunningTransactions'];
@@ -8163,6 +8219,16 @@ export interface operations {
                     "application/json": components["schemas"]["Neo4jErrors"];
                 };
             };
+            /** @description Gateway Timeout */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
         };
     };
     neo4j_tx_run: {
@@ -8279,6 +8345,15 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8405,6 +8480,16 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8541,6 +8626,16 @@ export interface operations {
                     "application/json": components["schemas"]["Neo4jErrors"];
                 };
             };
+            /** @description Gateway Timeout */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
         };
     };
     neo4j_query_rollback: {
@@ -8645,6 +8740,15 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8772,6 +8876,16 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.neo4j.query": unknown;
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8912,6 +9026,15 @@ export interface operations {
                     "application/json": components["schemas"]["Neo4jErrors"];
                 };
             };
+            /** @description Gateway Timeout */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
         };
     };
     neo4j_tx_continue: {
@@ -9036,6 +9159,15 @@ export interface operations {
                     "application/json": components["schemas"]["Neo4jErrors"];
                 };
             };
+            /** @description Gateway Timeout */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
         };
     };
     neo4j_tx_rollback: {
@@ -9142,6 +9274,15 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9266,6 +9407,15 @@ export interface operations {
             };
             /** @description Service Unavailable */
             503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Neo4jErrors"];
+                };
+            };
+            /** @description Gateway Timeout */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -15061,7 +15211,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Root"];
+                    "application/json": components["schemas"]["RootOrDiscovery"];
                 };
             };
             /** @description `unauthorized`: Unauthorized */
