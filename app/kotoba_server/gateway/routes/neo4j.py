@@ -113,8 +113,9 @@ async def _query(
             status = 500 if ".DatabaseError." in failure["code"] else 400
             status = 403 if error.status == 403 else _kept_status(error, exchange) or status
             return to_fastapi(errors_response(error, request.scope, summary, status, media_type))
-    members = b",".join(filter(None, (exchange.out.body, dumps(summary)[1:-1])))
-    return Response(b"{%b}" % members, 202, media_type=media_type.decode())
+    result = exchange.out.body
+    body = b"".join((b"{", result, b"," if result else b"", dumps(summary)[1:]))
+    return Response(body, 202, media_type=media_type.decode())
 
 
 async def _read(
