@@ -183,6 +183,12 @@ async def test_a_missing_database_has_the_whole_message_of_neo4j(session):
     assert raised.value.message == "Database does not exist. Database name: 'absent'."
 
 
+async def test_a_division_by_zero_has_the_whole_message_of_neo4j(session):
+    with pytest.raises(Neo4jError) as raised:
+        await run(session, "RETURN 7 / 0")
+    assert raised.value.message == "/ by zero"
+
+
 async def test_a_write_fails_at_once(session):
     with pytest.raises(Neo4jError, match="by zero"):
         await session.run("CREATE (n {a: 0}) RETURN 1 / n.a")

@@ -211,7 +211,8 @@ def message_of(error: KotobaError, code: _Code) -> str:
         message = f"{wording}{' ' if wording.endswith('.') else ': '}{message}"
     if code is _MAYBE_COMMITTED and "committed" not in error.extra:  # else it has the count
         message = f"It is not known whether this was committed: {message}"
-    if "line" in (place := problem.get("cypher", {})):
+    is_verbatim = isinstance(error, CypherError) and error.reason == "DivisionByZero"
+    if "line" in (place := problem.get("cypher", {})) and not is_verbatim:
         message += f" (line {place['line']}, column {place['column']})"
     return message
 
