@@ -31,15 +31,16 @@ from cluster_core.errors import InternalError, KotobaError, NotFound, OutcomeUnk
 from cluster_core.replication.messaging.methods import EMPTY, RAW, TEXT, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
 
-__all__ = ["Forwarding", "Read", "TransactionOwner"]
+__all__ = ["Forwarding", "Read", "TransactionOwner", "Write"]
 
-CHUNK_BYTES: Final = 256 << 10
 LOOKUP_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 7 * 86_400.0
 """A last resort. The owner applies the timeouts, and probes detect a lost call."""
 
 Read = Callable[[], Awaitable[bytes]]
 """Waits for the next event of the client: a chunk of its body, or its disconnection."""
+Write = Callable[[bytes], Awaitable[None]]
+"""Sends a chunk of the response body as one frame, and waits until it has arrived."""
 
 
 class TransactionOwner(Protocol):
@@ -47,8 +48,8 @@ class TransactionOwner(Protocol):
 
     def holds(self, transaction: str) -> bool: ...
 
-    async def respond(self, head: bytes, read: Read) -> tuple[bytes, bytes]:
-        """Return the head and the body of the response."""
+    async def respond(self, head: bytes, read: Read, write: Write) -> tuple[bytes, bytes] | None:
+        """Return the response's head and last chunk, or None if ``read`` or ``write`` failed."""
         ...
 
 
@@ -80,7 +81,7 @@ class Forwarding:
         self.local: TransactionOwner | None = None
         self._rpc: PeerRpc | None = None
         self._pending: dict[tuple[NodeId, int], _Pending] = {}
-        self._responding: set[asyncio.Task[tuple[bytes, bytes]]] = set()
+        self._responding: set[asyncio.Task[tuple[bytes, bytes] | None]] = set()
 
     def attach(self, rpc: PeerRpc) -> None:
         """Use ``rpc`` from now on. A server has a new one whenever it reopens its store."""
@@ -158,15 +159,11 @@ class Forwarding:
         async def read() -> bytes:
             return await rpc.call(entry, _READ, head.request, deadline)
 
+        async def write(data: bytes) -> None:
+            await rpc.call(entry, _WRITE, _Chunk(head.request, data), deadline)
+
         # The loss of the entry server must not interrupt a commit. It makes ``read`` fail instead.
-        response_head, body = await asyncio.shield(
-            spawn(self.local.respond(head.data, read), self._responding)
-        )
-        start = 0
-        while (end := start + CHUNK_BYTES) < len(body):
-            try:
-                await rpc.call(entry, _WRITE, _Chunk(head.request, body[start:end]), deadline)
-            except KotobaError as error:
-                raise OutcomeUnknown(error.detail) from None
-            start = end
-        return _Reply(response_head, body[start:])
+        responding = spawn(self.local.respond(head.data, read, write), self._responding)
+        if (response := await asyncio.shield(responding)) is None:
+            raise OutcomeUnknown("a part of the forwarded request or response was lost")
+        return _Reply(*response)

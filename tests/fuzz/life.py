@@ -205,8 +205,12 @@ class _EchoGateway:
     def holds(self, transaction: str) -> bool:
         return True
 
-    async def respond(self, head: bytes, read: forwarding.Read) -> tuple[bytes, bytes]:
-        return head, await read()
+    async def respond(
+        self, head: bytes, read: forwarding.Read, write: forwarding.Write
+    ) -> tuple[bytes, bytes]:
+        body = await read()
+        await write(body[:3])
+        return head, body[3:]
 
 
 async def _forward_a_request(world: World) -> None:
@@ -216,7 +220,6 @@ async def _forward_a_request(world: World) -> None:
         assert await cluster.forwarding.forward(peer, b"head", body) == (b"head", b"body")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(forwarding, "CHUNK_BYTES", 3)
         patch.setattr(world.nodes[1].cluster.forwarding, "local", _EchoGateway())
         await world.nodes[0].ask(forward)
 

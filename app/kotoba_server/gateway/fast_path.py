@@ -37,6 +37,7 @@ from kotoba_server.gateway.problems import (
     shutdown_response,
 )
 from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
+from kotoba_server.gateway.rendering.large_bodies import send_sliced
 from kotoba_server.query_log import log_failure
 
 __all__ = ["FastPath"]
@@ -95,20 +96,11 @@ class FastPath:
             if len(body) <= SMALL_BYTES:
                 await send({"type": "http.response.body", "body": body})
             else:
-                await self._send_large(send, body)
+                await send_sliced(send, body, self._memory)
             self._access.charge_bytes(scope, len(body))
             observe(route, method, status, perf_counter() - started)
 
         return _with_span(handle, route, method) if is_traced() else handle
-
-    async def _send_large(self, send: Send, body: bytes) -> None:
-        """Count ``body`` in the memory budget until the client has read it."""
-        (reservation := self._memory.reserve("results")).record(len(body))
-        try:
-            await send({"type": "http.response.body", "body": body, "more_body": True})
-            await send({"type": "http.response.body", "body": b""})
-        finally:
-            reservation.release()
 
     async def _send_charged(self, scope: Scope, send: Send, message: Message) -> None:
         await send(message)

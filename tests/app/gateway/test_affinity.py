@@ -9,10 +9,11 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
-from cluster_core.server.forwarding import CHUNK_BYTES
+from cluster_core.server import forwarding
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.neo4j.affinity import AFFINITY
+from kotoba_server.gateway.rendering.large_bodies import SLICE_BYTES
 from kotoba_server.peers.transport import HttpTransport
 from kotoba_server.query_log import LogFile, QueryLog
 from tests.app.gateway.test_neo4j_apis import TX, begin, listed, outcome, values
@@ -21,6 +22,9 @@ from tests.app.test_database_isolation import CONFIG, ROOT_KEY
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
+
+TEXT = "ab" * SLICE_BYTES
+LARGE = {"statement": "RETURN $text", "parameters": {"text": TEXT}}
 
 
 @pytest.fixture
@@ -89,7 +93,7 @@ async def test_a_large_request_passes_between_stopping_servers_in_any_database(s
     path = httpx.URL((await owner.client.post("/db/shop/tx")).headers["location"]).path
     for server in servers:
         server.gateway.refuse_new_work()
-    text = random.Random(0).randbytes(2 * CHUNK_BYTES).hex()
+    text = random.Random(0).randbytes(2 * SLICE_BYTES).hex()
     body = listed("CREATE () RETURN $text", parameters={"text": text})
     headers = {"host": "graph.example", "x-forwarded-proto": "https"}
     answer = (await entry.client.post(f"/graph{path}", json=body, headers=headers)).json()
@@ -141,3 +145,27 @@ async def test_a_commit_outlasts_a_broken_connection_and_its_outcome_is_unknown(
     assert outcome(await entry.client.post(f"{path}/commit")) == (504, "TransactionCommitFailed")
     await until(lambda: not owner.gateway.is_busy())
     assert await values(entry.client, "MATCH (n) RETURN count(n)") == [[1]]
+
+
+async def test_an_owner_is_busy_until_it_has_sent_the_last_slice(servers):
+    owner, entry = servers
+    rpc, slices = entry.cluster.node.rpc, []
+
+    async def write(peer, chunk):
+        slices.append((len(chunk.data) <= SLICE_BYTES, owner.gateway.is_busy()))
+        await entry.cluster.forwarding._serve_write(peer, chunk)
+
+    rpc.unregister("forward.write")
+    rpc.serve(forwarding._WRITE, write)
+    response = await entry.client.post(f"{await begin(owner.client)}/commit", json=LARGE)
+    assert response.json()["data"]["values"] == [[TEXT]]
+    assert slices == [(True, True)] * 3
+
+
+async def test_a_lost_chunk_in_either_direction_leaves_the_outcome_unknown(servers):
+    owner, entry = servers
+    for method in "forward.write", "forward.read":
+        entry.cluster.node.rpc.unregister(method)
+        response = await entry.client.post(f"{await begin(owner.client)}/commit", json=LARGE)
+        assert outcome(response) == (504, "TransactionCommitFailed")
+        assert not owner.gateway.is_busy()

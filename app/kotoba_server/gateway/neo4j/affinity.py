@@ -18,7 +18,7 @@ from starlette.types import ASGIApp, Message
 
 from cluster_core.common.reports.activity import transaction_id
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown
-from cluster_core.server.forwarding import Read
+from cluster_core.server.forwarding import Read, Write
 from kotoba_server.gateway.access import database_of, note_write
 from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.data_handlers import DataHandlers
@@ -27,7 +27,7 @@ from kotoba_server.gateway.neo4j.errors import error_json, errors_response
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.paths import path_of
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import HttpResponse
+from kotoba_server.gateway.rendering.large_bodies import SlicedResponse
 from kotoba_server.gateway.rendering.responses import to_fastapi
 from kotoba_server.query_log import log_failure
 
@@ -82,7 +82,9 @@ async def response_of_owner(request: Request) -> Response | None:
         document = {"errors": [error_json(error, commits=True)]}
         return to_fastapi(errors_response(error, scope, document, error.status))
     status, headers = _decode(response_head, type=tuple[int, list[tuple[bytes, bytes]]])
-    return to_fastapi(HttpResponse(status, headers, bytes(body)))
+    response = SlicedResponse(memoryview(body), status)
+    response.raw_headers = headers
+    return response
 
 
 class ForwardedRequests:
@@ -96,21 +98,32 @@ class ForwardedRequests:
     def holds(self, transaction: str) -> bool:
         return self._transactions.holds(transaction)
 
-    async def respond(self, head: bytes, read: Read) -> tuple[bytes, bytes]:
+    async def respond(self, head: bytes, read: Read, write: Write) -> tuple[bytes, bytes] | None:
         scope = msgspec.structs.asdict(_decode(head, type=_Head))
         scope |= {"type": "http", "query_string": b"", "state": {}, "origin_removed": True}
         sent: Message = {"status": _CLIENT_GONE, "headers": [], "body": b""}
+        is_cut_off = False
 
         async def receive() -> Message:
+            nonlocal is_cut_off
             try:
                 message: Message = _decode(await read())
             except KotobaError:
+                is_cut_off = True
                 return {"type": "http.disconnect"}
             return message
 
         async def send(message: Message) -> None:
-            assert not message.get("more_body"), "Neo4j's APIs send a response whole"
-            sent.update(message)
+            nonlocal is_cut_off
+            if not message.get("more_body"):
+                sent.update(message)
+            elif not is_cut_off:
+                try:
+                    await write(message["body"])
+                except KotobaError:
+                    is_cut_off = True
 
         await self._admit(with_neo4j_database(scope, self._cluster), receive, send)
+        if is_cut_off:
+            return None
         return _encode((sent["status"], sent["headers"])), sent["body"]

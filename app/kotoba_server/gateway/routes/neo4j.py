@@ -32,6 +32,7 @@ from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import ClientGone, invalid, presentable
+from kotoba_server.gateway.rendering.large_bodies import SlicedResponse
 from kotoba_server.gateway.rendering.responses import to_fastapi
 from kotoba_server.gateway.routes.route_classes import RawRoute
 from kotoba_server.gateway.schemas.neo4j import (
@@ -113,9 +114,10 @@ async def _query(
             status = 500 if ".DatabaseError." in failure["code"] else 400
             status = 403 if error.status == 403 else _kept_status(error, exchange) or status
             return to_fastapi(errors_response(error, request.scope, summary, status, media_type))
-    result = exchange.out.body
-    body = b"".join((b"{", result, b"," if result else b"", dumps(summary)[1:]))
-    return Response(body, 202, media_type=media_type.decode())
+    body = exchange.out.body
+    body += (b"," if body else b"") + dumps(summary)[1:]
+    body[:0] = b"{"
+    return SlicedResponse(memoryview(body), 202, media_type=media_type.decode())
 
 
 async def _read(
@@ -230,9 +232,12 @@ def _results(
         url = f"{root}/db/{quote(request.path_params['database'])}/tx/{quote(number)}"
         summary["commit"] = f"{url}/commit"
         headers = {"Location": url} if step == "begin" else {}
-    results = exchange.out.body.removesuffix(b",")
-    body = b"".join((b'{"results":[', results, b"],", dumps(summary)[1:]))
-    return Response(body, 201 if headers else 200, headers, JSON.decode())
+    body = exchange.out.body
+    if body.endswith(b","):
+        del body[-1]
+    body += b"]," + dumps(summary)[1:]
+    body[:0] = b'{"results":['
+    return SlicedResponse(memoryview(body), 201 if headers else 200, headers, JSON.decode())
 
 
 # The inputs, for OpenAPI.

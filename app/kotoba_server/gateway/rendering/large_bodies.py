@@ -1,0 +1,45 @@
+"""Sending of large response bodies, in slices and within the memory budget.
+
+Copying or encrypting such a body at once would stall the event loop, and so delay Raft.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.scheduler import give_way
+
+__all__ = ["SlicedResponse", "send_sliced"]
+
+SLICE_BYTES: Final = 256 << 10
+"""Also bounds the frames of a response that is forwarded to another server."""
+
+
+async def send_sliced(send: Send, body: bytes | memoryview, memory: MemoryBudget) -> None:
+    """Send ``body``, and count it in the memory budget until the client has read it."""
+    (reservation := memory.reserve("results")).record(len(body))
+    try:
+        for start in range(0, len(body), SLICE_BYTES):
+            if start:
+                await give_way()
+            chunk = bytes(body[start : start + SLICE_BYTES])
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+        await send({"type": "http.response.body", "body": b""})
+    finally:
+        reservation.release()
+
+
+class SlicedResponse(Response):
+    """A response whose body may be a view of a large buffer."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        status, headers = self.status_code, self.raw_headers
+        await send({"type": "http.response.start", "status": status, "headers": headers})
+        if len(self.body) <= SLICE_BYTES:
+            await send({"type": "http.response.body", "body": bytes(self.body)})
+        else:
+            await send_sliced(send, self.body, scope["app"].state.database.memory)
