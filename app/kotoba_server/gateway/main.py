@@ -96,7 +96,7 @@ from kotoba_server.gateway.routes.docs import add_docs
 from kotoba_server.gateway.schemas.events import event_schemas
 from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.problems import problems
-from kotoba_server.gateway.schemas.status import RootOrDiscovery
+from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.query_log import QueryLog, log_failure
 from kotoba_server.request_ids import with_id
@@ -266,11 +266,11 @@ def create_api() -> FastAPI:
     api.add_api_route(
         "/",
         _root,
-        response_model=RootOrDiscovery,
+        response_model=Root,
         tags=["cluster"],
         summary="Name, version and links",
-        description="Returns `Root`. If the cluster needs credentials and the request has none, "
-        "it returns `Discovery`.",
+        description="If the cluster needs credentials and the request has none, the response has "
+        "only the fields of Neo4j's discovery.",
         dependencies=[Depends(no_parameters)],
     )
     add_docs(api)

@@ -1404,7 +1404,7 @@ export interface paths {
         };
         /**
          * Name, version and links
-         * @description Returns `Root`. If the cluster needs credentials and the request has none, it returns `Discovery`.
+         * @description If the cluster needs credentials and the request has none, the response has only the fields of Neo4j's discovery.
          */
         get: operations["root"];
         put?: never;
@@ -3255,43 +3255,6 @@ export interface components {
         };
         /** @enum {string} */
         Direction: "out" | "in" | "both";
-        /**
-         * Discovery
-         * @description Neo4j's discovery document, which needs no credentials.
-         */
-        Discovery: {
-            /**
-             * Query
-             * @default
-             */
-            query?: string;
-            /**
-             * Transaction
-             * @default
-             */
-            transaction?: string;
-            /**
-             * Bolt Direct
-             * @default
-             */
-            bolt_direct?: string;
-            /**
-             * Bolt Routing
-             * @default
-             */
-            bolt_routing?: string;
-            /**
-             * Neo4J Version
-             * @default
-             */
-            neo4j_version?: string;
-            /**
-             * Neo4J Edition
-             * @default
-             */
-            neo4j_edition?: string;
-            auth_config?: components["schemas"]["AuthConfig"] | null;
-        };
         /**
          * Distribution
          * @description The balance of replicas and leaders across servers.
@@ -5418,8 +5381,19 @@ export interface components {
         };
         /** Root */
         Root: {
+            /** Name */
+            name: string;
+            /** Version */
+            version: string;
+            /** Node Id */
+            node_id: string;
+            /** Links */
+            links: {
+                [key: string]: string;
+            };
             /**
              * Query
+             * @description Neo4j's discovery, like the fields that follow.
              * @default
              */
             query?: string;
@@ -5449,18 +5423,7 @@ export interface components {
              */
             neo4j_edition?: string;
             auth_config?: components["schemas"]["AuthConfig"] | null;
-            /** Name */
-            name: string;
-            /** Version */
-            version: string;
-            /** Node Id */
-            node_id: string;
-            /** Links */
-            links: {
-                [key: string]: string;
-            };
         };
-        RootOrDiscovery: components["schemas"]["Root"] | components["schemas"]["Discovery"];
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
         /**
          * RunningTransaction
@@ -6403,7 +6366,6 @@ export type DatabasesAnswer = components['schemas']['DatabasesAnswer'];
 export type DeleteEdge = components['schemas']['DeleteEdge'];
 export type DeleteNode = components['schemas']['DeleteNode'];
 export type Direction = components['schemas']['Direction'];
-export type Discovery = components['schemas']['Discovery'];
 export type Distribution = components['schemas']['Distribution'];
 export type Edge = components['schemas']['Edge'];
 export type EdgesAnswer = components['schemas']['EdgesAnswer'];
@@ -6497,7 +6459,6 @@ export type Restore = components['schemas']['Restore'];
 export type RestoreNote = components['schemas']['RestoreNote'];
 export type RestoreRequest = components['schemas']['RestoreRequest'];
 export type Root = components['schemas']['Root'];
-export type RootOrDiscovery = components['schemas']['RootOrDiscovery'];
 export type Row = components['schemas']['Row'];
 export type RunningTransaction = components['schemas']['RunningTransaction'];
 export type RunningTransactions = components['schemas']['RunningTransactions'];
@@ -15211,7 +15172,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["RootOrDiscovery"];
+                    "application/json": components["schemas"]["Root"];
                 };
             };
             /** @description `unauthorized`: Unauthorized */

@@ -22,7 +22,6 @@ from kotoba_server.gateway.schemas.values import (
 __all__ = [
     "PARTITION_NUMBER",
     "ClusterStatus",
-    "Discovery",
     "Health",
     "HeardState",
     "LeaderRequest",
@@ -34,7 +33,6 @@ __all__ = [
     "Pin",
     "Ready",
     "Root",
-    "RootOrDiscovery",
     "ScrapeTargets",
 ]
 
@@ -193,23 +191,15 @@ class AuthConfig(ResponseModel):
     oidc_providers: list[OidcProvider]
 
 
-class Discovery(ResponseModel):
-    """Neo4j's discovery document, which needs no credentials."""
-
-    query: str = ""
+class Root(ResponseModel):
+    name: str
+    version: str
+    node_id: str
+    links: dict[str, str]
+    query: Annotated[str, Field(description="Neo4j's discovery, like the fields that follow.")] = ""
     transaction: str = ""
     bolt_direct: str = ""
     bolt_routing: str = ""
     neo4j_version: str = ""
     neo4j_edition: str = ""
     auth_config: Annotated[AuthConfig | None, Field(exclude_if=lambda value: not value)] = None
-
-
-class Root(Discovery):
-    name: str
-    version: str
-    node_id: str
-    links: dict[str, str]
-
-
-RootOrDiscovery = TypeAliasType("RootOrDiscovery", Root | Discovery)
