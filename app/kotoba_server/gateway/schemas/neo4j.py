@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+)
 from pydantic.alias_generators import to_camel
 
 __all__ = [
@@ -29,6 +37,14 @@ def _unquoted(flag: object) -> object:
 
 
 _Flag = Annotated[bool | None, BeforeValidator(_unquoted)]
+
+
+def _unless_invalid(value: object, validate: ValidatorFunctionWrapHandler) -> object:
+    """Release 0.6.0 ignored these fields, so no value of theirs may fail a request."""
+    try:
+        return validate(value)
+    except ValidationError:
+        return None
 
 
 class _Model(BaseModel):
@@ -72,9 +88,12 @@ class Neo4jQuery(_Model):
     ] = None
     tx_type: Annotated[
         Literal["EXPLICIT", "IMPLICIT"] | None,
+        WrapValidator(_unless_invalid),
         Field(description="`IMPLICIT` lets the first statement use `IN TRANSACTIONS`."),
     ] = None
-    notifications_filter: Neo4jNotificationsFilter | None = None
+    notifications_filter: Annotated[
+        Neo4jNotificationsFilter | None, WrapValidator(_unless_invalid)
+    ] = None
 
 
 class Neo4jStatement(_Model):
