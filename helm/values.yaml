@@ -45,8 +45,9 @@ tls:
 
 service:
   type: ClusterIP
-  # Keeps a client on one pod, as transactions of /v1/cypher need. None spreads its connections.
-  sessionAffinity: ClientIP
+  # ClientIP keeps a client on one pod, as transactions of /v1/cypher need. None spreads its
+  # connections. The default is ClientIP, but None for a LoadBalancer, which may refuse it.
+  sessionAffinity: ""
   annotations: {}
   # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
   externalHost: ""

@@ -19,7 +19,7 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
-  sessionAffinity: {{ .Values.service.sessionAffinity | default "ClientIP" }}
+  sessionAffinity: {{ .Values.service.sessionAffinity | default (eq .Values.service.type "ClusterIP" | ternary "ClientIP" "None") }}
   selector: {{- include "kotoba.selector" . | nindent 4 }}
   ports:
     - {name: https, port: 8080}

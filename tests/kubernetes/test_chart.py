@@ -190,3 +190,13 @@ def test_harmful_changes_are_refused(namespace):
     assert "uninstalled release graph" in namespace.refusal(f"helm install renamed ./helm {IMAGE}")
     namespace.do("kubectl delete secret graph-auth")
     assert "newly generated password" in namespace.refusal(f"{INSTALL} --set replicas=5")
+
+
+def test_a_load_balancer_gets_session_affinity_only_on_request(namespace):
+    balanced = "--set service.type=LoadBalancer"
+    for options, affinity in (
+        ("", "ClientIP"),
+        (balanced, "None"),
+        (f"{balanced} --set service.sessionAffinity=ClientIP", "ClientIP"),
+    ):
+        assert f"sessionAffinity: {affinity}" in namespace.do(f"{TEMPLATE} {OWN_SECRETS} {options}")
