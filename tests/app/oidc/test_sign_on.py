@@ -279,6 +279,14 @@ async def test_a_cluster_without_an_administrator_admits_nobody():
         assert "first administrator" in await server.ask(provider.token(groups="admin"), "RETURN 1")
 
 
+async def test_staying_open_admits_nobody_beside_single_sign_on():
+    keys = KeyConfig(stay_open=True, password_cost=1)
+    async with serving(replace(CONFIG, keys=keys)) as (server, provider):
+        await server.cluster.execute_cypher("CREATE USER ada SET PASSWORD 'correct horse'")
+        for auth in None, ("ada", "correct horse"), ("any", provider.token(groups="admin")):
+            assert (await server.http.get("/v1/status", auth=auth)).status_code == 401
+
+
 async def test_without_providers_tokens_are_refused():
     async with single_node(CONFIG) as cluster:
         transport = httpx.ASGITransport(create_app(cluster))

@@ -58,6 +58,17 @@ async def test_the_first_key_closes_the_cluster_and_discards_those_users():
             await cluster.revoke_key(key.id)
 
 
+async def test_a_namesake_inherits_nothing_from_a_discarded_user():
+    async with single_node(staying()) as cluster:
+        await create(cluster, "ada", "editor")
+        await cluster.execute_cypher("CREATE ROLE proxy")
+        await cluster.execute_cypher("GRANT IMPERSONATE (ada) ON DBMS TO proxy")
+        await cluster.create_key("ops", "admin", b"k" * 32)
+        assert not (await create(cluster, "ada")).may("read", "neo4j")
+        assert cluster.impersonated(await create(cluster, "service", "proxy"), "ada") is None
+        assert (await cluster.execute_cypher("SHOW ROLE proxy PRIVILEGES")).rows == []
+
+
 async def test_a_cluster_that_is_founded_with_a_user_ignores_the_setting():
     async with single_node(staying(FOUNDED)) as cluster:
         assert (await create(cluster, "ada")).name == "ada"
