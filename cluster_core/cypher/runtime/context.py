@@ -170,7 +170,7 @@ class ExecutionContext:
         """Return a context for an inner transaction on ``store``. The caller must close it."""
         functions = replace(self.function_context, digest_of=store.digest_of)
         inner = ExecutionContext(store, self.parameters, functions, self.governor, self.limits)
-        inner.profile = self.profile
+        inner.profile, inner.prepare = self.profile, self.prepare
         return inner
 
     @property

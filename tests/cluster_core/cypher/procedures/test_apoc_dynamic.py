@@ -207,3 +207,10 @@ async def test_a_virtual_graph_from_an_inner_statement_cannot_be_written(town, g
     call = "CALL apoc.cypher.run($text, {}) YIELD value UNWIND value.nodes AS n"
     with pytest.raises(CypherError, match="virtual"):
         await rows_of(town, f"{call} {write}", text=f"CALL {graph}")
+
+
+async def test_dynamic_cypher_runs_in_the_batches_of_in_transactions(town):
+    text = """UNWIND [1, 2] AS i CALL (i) {
+        CALL apoc.cypher.doIt('CREATE (n {i: i}) RETURN n.i AS i', {i: i}) YIELD value RETURN value
+    } IN TRANSACTIONS OF 1 ROW RETURN sum(value.i)"""
+    assert await value_of(town, text) == 3
