@@ -1,7 +1,5 @@
 """The server's side of a worker process, which runs tasks that are too slow for the event loop.
 
-A thread would not do: it cannot be killed, and its memory cannot be limited.
-
 The process (``worker_process.py``) starts with the first task. It is killed if its task is
 cancelled, if it fails to answer in time, or if it stays large after a task. The next task starts
 another.
@@ -16,8 +14,6 @@ import os
 import pickle
 import signal
 import socket
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -26,6 +22,7 @@ from typing import Any, Final
 
 from cluster_core.common.workers import worker_process
 from cluster_core.common.workers.allowances import FIXED_BYTES
+from cluster_core.common.workers.child import start_child
 from cluster_core.common.workers.worker_process import Request, Task
 from cluster_core.errors import Overloaded
 
@@ -105,20 +102,12 @@ class Worker:
 
 
 class _Process:
-    """A child, and a socket to it. Unlike a pipe, that can time out in both directions."""
+    """A child, and a socket to it."""
 
     def __init__(self) -> None:
         self.resident_bytes = 0
         """Its size after the last task."""
-        self._socket, theirs = socket.socketpair()
-        with theirs:
-            try:
-                self.child: Final = subprocess.Popen(
-                    _command(theirs.fileno()), stdin=subprocess.PIPE, pass_fds=[theirs.fileno()]
-                )
-            except OSError:
-                self._socket.close()
-                raise
+        self.child, self._socket = start_child(worker_process.__name__)
 
     def exchange(self, request: Request) -> object:
         self._socket.settimeout(_SILENCE_S + _SLOWDOWN_MAX * request.limit_s)
@@ -148,11 +137,3 @@ class _Process:
         with self._socket, self.child:
             self.child.kill()
         return self.child.returncode
-
-
-def _command(descriptor: int) -> list[str]:
-    """``-S`` skips the site's startup hooks. Modules come from where this process finds them."""
-    folders = [str(Path(__file__).parents[3]), *filter(os.path.isabs, map(str, sys.path))]
-    serve = f"from {worker_process.__name__} import serve; serve({descriptor})"
-    script = f"import sys; sys.path[:] = sys.argv[1:]; {serve}"
-    return [sys.executable, "-P", "-S", "-c", script, *folders]

@@ -4,26 +4,19 @@ A task can spend long in one call of a library. So the kernel enforces the limit
 
 - ``SIGPROF`` ends the process when a task has overrun its CPU time.
 - ``SIGVTALRM`` makes it measure its resident memory, and raise MemoryError beyond its allowance.
-  ``RLIMIT_DATA`` stops code that ignores signals. It cannot be the only limit, because it counts
-  untouched pages too, which are up to half of a buffer that doubles.
-- ``SIGIO`` ends it when stdin closes. That is a pipe which only the server holds, so the worker
-  ends with the server, even after ``SIGKILL``. Where the signal is ignored, it ends after its task.
+  ``data_limit`` stops code that ignores signals.
 """
 
 from __future__ import annotations
 
-import fcntl
-import os
 import pickle
-import resource
 import signal
-import socket
 from collections.abc import Callable
-from contextlib import suppress
 from time import thread_time
 from typing import Final, NamedTuple, Protocol
 
 from cluster_core.common.resources.resident import resident_bytes
+from cluster_core.common.workers.child import attach, data_limit
 from cluster_core.errors import KotobaError
 
 __all__ = ["Request", "Task", "serve"]
@@ -50,13 +43,9 @@ class Request(NamedTuple):
 def serve(descriptor: int) -> None:
     """Answer each request on a socket with the task's result or error, followed by the memory that
     stays resident."""
-    for number in (signal.SIGINT, signal.SIGTERM):  # a server that shuts down ends its statements
-        signal.signal(number, signal.SIG_IGN)
-    for number in (signal.SIGPIPE, signal.SIGPROF, signal.SIGIO):
+    for number in (signal.SIGPIPE, signal.SIGPROF):
         signal.signal(number, signal.SIG_DFL)
-    fcntl.fcntl(0, fcntl.F_SETOWN, os.getpid())
-    fcntl.fcntl(0, fcntl.F_SETFL, os.O_ASYNC)
-    with socket.socket(fileno=descriptor) as server, server.makefile("rb") as requests:
+    with attach(descriptor) as server, server.makefile("rb") as requests:
         while requests.peek():
             server.sendall(_outcome(pickle.load(requests)))
             server.sendall(pickle.dumps(resident_bytes()))
@@ -84,16 +73,11 @@ def _within(allowance_bytes: int, work: Callable[[], bytes]) -> bytes:
             signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
 
     is_working = True
-    soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     signal.signal(signal.SIGVTALRM, measure)
-    try:
-        if soft == resource.RLIM_INFINITY or soft > 2 * allowance_bytes:
-            with suppress(ValueError, OSError):  # the system has no such limit
-                resource.setrlimit(resource.RLIMIT_DATA, (2 * allowance_bytes, hard))
-        signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
-        return work()
-    finally:
-        is_working = False
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        with suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_DATA, (soft, hard))
+    with data_limit(allowance_bytes):
+        try:
+            signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
+            return work()
+        finally:
+            is_working = False
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)

@@ -186,7 +186,7 @@ async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch, caplog):
         assert await value_of(node, statement) is True
 
         matcher._QUICK_WORKER.stop()
-        monkeypatch.setattr(worker.sys, "executable", "/nonexistent")
+        monkeypatch.setattr(sys, "executable", "/nonexistent")
         with pytest.raises(Overloaded, match="has failed"):
             await node.execute_cypher(statement)
         assert "/nonexistent" in caplog.text
@@ -322,7 +322,7 @@ async def test_the_worker_runs_no_startup_hook_that_could_print(no_slice, monkey
 async def test_the_worker_finds_the_library_that_the_server_uses(no_slice, monkeypatch, tmp_path):
     """A program that embeds the server may have added the library's folder to ``sys.path``."""
     venv.create(tmp_path, symlinks=True)
-    monkeypatch.setattr(worker.sys, "executable", str(tmp_path / "bin/python"))
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "bin/python"))
     matcher._QUICK_WORKER.stop()
     async with single_node(CONFIG) as node:
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
