@@ -175,6 +175,14 @@ class Nested(Expression):
     join_node: int | None = None
     """If it is one pattern that imports nothing but one of its nodes, that node."""
 
+    @property
+    def batched_call(self) -> CallProcedure | None:
+        """The call, if this stands for a function that has a ``batch_body``."""
+        match self.query.branches:
+            case [[CallProcedure(procedure) as call]] if procedure.batch_body is not None:
+                return call
+        return None
+
 
 @dataclass(slots=True)
 class IdComparison(Binary):

@@ -12,7 +12,7 @@ from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser.clauses import CallProcedure
 from cluster_core.cypher.parser.expressions import Expression, Parameter, Variable
 from cluster_core.cypher.parser.unsupported import advice_on
-from cluster_core.cypher.procedures import PROCEDURES, Procedure
+from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES, Procedure
 
 __all__ = ["bind_call"]
 
@@ -54,7 +54,7 @@ def bind_call(
 def _procedure(call: CallProcedure) -> Procedure:
     if call.name not in PROCEDURES:
         hint = advice_on(call.name) or suggestion(call.name, list(PROCEDURES))
-        if call.name.lower() in FUNCTIONS:
+        if call.name.lower() in FUNCTIONS.keys() | GRAPH_FUNCTIONS.keys():
             hint = ": it is a function, so use it in an expression, as after RETURN"
         message = f"there is no procedure {call.name}(){hint}"
         raise CypherError(

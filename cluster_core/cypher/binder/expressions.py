@@ -100,7 +100,8 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         return _as_subquery(call, GRAPH_FUNCTIONS[call.name], scope, lift)
     function = FUNCTIONS.get(call.name)
     if function is None:
-        hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *ALL_AGGREGATES])
+        known = [*FUNCTIONS, *ALL_AGGREGATES, *GRAPH_FUNCTIONS]
+        hint = advice_on(call.name) or suggestion(call.name, known)
         if call.name in map(str.lower, PROCEDURES):
             hint = ": it is a procedure, so use CALL … YIELD"
         message = f"there is no function {call.name}(){hint}"

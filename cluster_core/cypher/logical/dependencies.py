@@ -393,12 +393,19 @@ class Dependencies:
         found = Footprint()
         for part in (part for value in values if value is not None for part in value.walk()):
             if isinstance(part, Nested):
-                found.add(self._of_clauses(operators_of(part.query))).is_serial = True
+                found.add(self._of_nested(part))
             found.reads |= self._read_by(part)
             if (lookup := self._lookup(part)) and self._seems_property(*lookup):
                 key = lookup[1]
                 found.map_keys |= {("node property", key), ("relationship property", key)}
         return found
+
+    def _of_nested(self, nested: Nested) -> Footprint:
+        """A batched function reads the graph only through the elements among its arguments."""
+        call = nested.batched_call
+        if call is not None and not any(map(self._has_elements, call.arguments)):
+            return self._of_values(call.arguments)
+        return Footprint(is_serial=True).add(self._of_clauses(operators_of(nested.query)))
 
     def _lookup(self, part: Expression) -> tuple[Expression, str | None] | None:
         """Return the subject and the key if ``part`` may read a property, and not a list's item."""

@@ -156,11 +156,16 @@ class ExplainFormatter:
                 return self._case(expression)
             case tree.CaseSubject():
                 return ""
-            case Nested(kind):
-                return f"{kind} {{ … }}"
+            case Nested():
+                return self._nested(expression)
             case Prefilter(condition):
                 return f"prefilter({self.of(condition)})"
         return "…"
+
+    def _nested(self, nested: Nested) -> str:
+        if call := nested.batched_call:
+            return f"{call.procedure.name}({self.all_of(call.arguments)})"
+        return f"{nested.kind} {{ … }}"
 
     def _call(self, call: tree.Call) -> str:
         match call:

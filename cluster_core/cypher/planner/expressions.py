@@ -25,6 +25,7 @@ from cluster_core.cypher.runtime.expressions.closures import (
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
+from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
 
 __all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 
@@ -48,6 +49,9 @@ _NULL: Final = vectorized.Operation([], (), Plain(lambda row, run: None), is_ran
 
 def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
     match expression:
+        case Nested("FIRST") if call := expression.batched_call:
+            arguments = [evaluator_of(argument, builder) for argument in call.arguments]
+            return BatchedFunction(call.procedure, arguments, expression.start)
         case Nested():
             return builder.statement.nested(expression, builder)
         case Prefilter(condition):

@@ -129,7 +129,9 @@ def _function(it: Signature, roles: list[str]) -> list[Datum]:
 
 def _is_built_in(function: Signature) -> bool:
     """Programs detect a library by looking for it among the user-defined functions."""
-    return not function.name.startswith(("apoc.", "gds."))
+    procedure = GRAPH_FUNCTIONS.get(function.name.lower())
+    is_plugin = procedure is not None and procedure.batch_body is not None
+    return not (is_plugin or function.name.startswith(("apoc.", "gds.")))
 
 
 def _overloads(function: Signature) -> Iterator[Signature]:

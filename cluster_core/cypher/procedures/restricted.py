@@ -2,7 +2,7 @@
 
 List one here only if all that it returns comes from the schema, its arguments, ``Store``'s reads or
 the methods of a ``GraphView``, which apply the policy. Estimates, the change log, named graphs and
-the structures of a generation do not.
+the structures of a generation do not. Plugins need no entry, since they read by dynamic Cypher.
 """
 
 from __future__ import annotations

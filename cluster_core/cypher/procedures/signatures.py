@@ -142,6 +142,9 @@ class Procedure:
     """The body takes an :class:`Invocation` instead of the store."""
     prefetch: Callable[[Store, list[list[Datum]]], Awaitable[None]] | None = None
     """Gets the arguments of a batch of calls first, so that the store caches their lookups."""
+    batch_body: Callable[..., AsyncGenerator[list[Datum], None]] | None = None
+    """For a plugin's function, which reads only its arguments. Takes an :class:`Invocation` and
+    rows of arguments, and yields their values in pages."""
     in_transactions: bool = False
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
     may_batch: bool = False

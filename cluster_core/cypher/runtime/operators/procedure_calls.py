@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from cluster_core.columns.reads.overlay import OverlayView
@@ -30,10 +30,10 @@ from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, 
 from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.cypher.values import KINDS, Datum, Element, kind_of
 from cluster_core.errors import TooLarge
 
-__all__ = ["CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
+__all__ = ["BatchedFunction", "CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
 
 _READING: Final = frozenset(("match", "read"))
 """Without a read policy, each of these implies the other."""
@@ -46,6 +46,21 @@ _PREFETCHED_WORK_MAX: Final = 25
 def _work_of(arguments: Iterable[Datum]) -> int:
     """Return the work of one pass over the lists and maps among ``arguments``."""
     return sum(len(it) for it in arguments if type(it) is list or type(it) is dict) // 4
+
+
+async def _coerced(
+    run: ExecutionContext, procedure: Procedure, given: Sequence[Datum]
+) -> list[Datum]:
+    arguments = []
+    for value, kind in zip(given, procedure.takes.values(), strict=False):
+        if isinstance(value, Element) and not kind_of(value) & kind:
+            await run.load([value])
+        arguments.append(argument := coerced(value, kind))
+        if not kind_of(argument) & kind:
+            raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
+    if omitted := len(procedure.takes) - len(arguments):
+        arguments += procedure.defaults[-omitted:]
+    return arguments
 
 
 class ProcedureInvocation:
@@ -140,7 +155,8 @@ class ProcedureCall(Stage):
     async def outputs(self, row: Row) -> AsyncGenerator[Rows | ColumnBatch, None]:
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
-        arguments = await self._coerced([await it.value(run, row) for it in self.arguments])
+        given = [await argument.value(run, row) for argument in self.arguments]
+        arguments = await _coerced(run, self.procedure, given)
         invocation, with_arguments = (
             ProcedureInvocation(run, self.procedure, self._yielded),
             run.passing_bytes,
@@ -186,22 +202,12 @@ class ProcedureCall(Stage):
             columns = [await it.column(self.run, rows) for it in self.arguments]
             given = zip(*columns, strict=True)
             calls = [
-                await self._coerced(it) for it in given if _work_of(it) <= _PREFETCHED_WORK_MAX
+                await _coerced(self.run, self.procedure, arguments)
+                for arguments in given
+                if _work_of(arguments) <= _PREFETCHED_WORK_MAX
             ]
             await self.procedure.prefetch(self.run.store, calls)
         self.run.passing_bytes = passing
-
-    async def _coerced(self, given: Sequence[Datum]) -> list[Datum]:
-        procedure, arguments = self.procedure, []
-        for value, kind in zip(given, procedure.takes.values(), strict=False):
-            if isinstance(value, Element) and not kind_of(value) & kind:
-                await self.run.load([value])
-            arguments.append(argument := coerced(value, kind))
-            if not kind_of(argument) & kind:
-                raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
-        if omitted := len(procedure.takes) - len(arguments):
-            arguments += procedure.defaults[-omitted:]
-        return arguments
 
     def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
         batch = ColumnBatch.filled(row, len(page.nodes))
@@ -220,6 +226,48 @@ class ProcedureCall(Stage):
                 run.take(passing=run.handle(value))
         await run.spend(2)
         return copy
+
+
+@dataclass(frozen=True, slots=True)
+class BatchedFunction(Evaluator):
+    """Evaluates a function by its ``batch_body``, with one call for each batch of rows."""
+
+    procedure: Procedure
+    arguments: list[Evaluator]
+    offset: int
+
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        assert self.procedure.batch_body is not None
+        values: list[Datum] = []
+        for batch in batched(rows):
+            invocation = ProcedureInvocation(run, self.procedure, frozenset())
+            try:
+                calls = await self._calls(run, batch)
+                async with aclosing(self.procedure.batch_body(invocation, calls)) as pages:
+                    async for page in pages:
+                        values += page
+                        sizes = (run.handle(value) for value in page if type(value) in BULKY)
+                        run.take(passing=sum(sizes))
+                        await run.spend(len(page))
+            except CypherError as error:
+                error.at(self.offset)
+                raise
+            finally:
+                run.kept_bytes -= invocation.kept_bytes
+        return values
+
+    async def _calls(self, run: ExecutionContext, rows: Rows) -> Sequence[Sequence[Datum]]:
+        """Return the arguments for each row. Their types are checked by column, if that will do."""
+        procedure = self.procedure
+        columns = [await argument.column(run, rows) for argument in self.arguments]
+        if omitted := len(procedure.takes) - len(columns):
+            columns += ([default] * len(rows) for default in procedure.defaults[-omitted:])
+        calls: list[tuple[Datum, ...]] = list(zip(*columns, strict=True)) or [()] * len(rows)
+        typed = zip(columns, procedure.takes.values(), strict=True)
+        if all(KINDS[cls] & kind for column, kind in typed for cls in set(map(type, column))):
+            return calls
+        await run.load(chain.from_iterable(columns))
+        return [await _coerced(run, procedure, arguments) for arguments in calls]
 
 
 @dataclass
