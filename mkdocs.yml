@@ -32,6 +32,7 @@ nav:
       - use/slow-queries.md
       - use/cypher-functions.md
       - use/procedures.md
+      - use/plugins.md
       - use/administration.md
       - use/search.md
       - use/full-text.md

@@ -7,7 +7,12 @@ import pytest
 
 from tests.documents import ROOT
 
-PACKAGES = ("app/kotoba_server", "clients/python/kotoba_client", "cluster_core")
+PACKAGES = (
+    "app/kotoba_plugin",
+    "app/kotoba_server",
+    "clients/python/kotoba_client",
+    "cluster_core",
+)
 MODULES = sorted(
     ".".join(path.relative_to((ROOT / package).parent).with_suffix("").parts)
     for package in PACKAGES

@@ -53,6 +53,7 @@ class Subject(StrEnum):
     FAILURES = "Failure detection"
     PROCESS = "Processes and logs"
     LOAD_CSV = "LOAD CSV"
+    PLUGINS = "Plugins"
     STANDBY = "Standby cluster"
     TIMEOUTS = "Timeouts"
     REQUESTS = "Request limits"

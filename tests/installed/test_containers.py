@@ -118,7 +118,7 @@ def test_an_application_in_another_container_connects(shell: Shell) -> None:
     shell.do(typed_in(DOCUMENT)[0], BUILD_S)
     bolt, http = re.findall(r"\| `(\w+://node1:\d+)` \|", DOCUMENT.read_text())
     program = (
-        "import kotoba_client, neo4j; "
+        "import kotoba_client, kotoba_plugin, neo4j; "
         f"neo4j.GraphDatabase.driver('{bolt}').execute_query('CREATE (:Stone {{weight: 6 * 7}})'); "
         f"print(kotoba_client.Client('{http}').cypher('MATCH (s) RETURN s.weight').value())"
     )

@@ -60,7 +60,7 @@ def test_the_quickstart_installs_a_cluster_with_its_dashboard_and_clients(shell:
     shell.do_until("kotoba members", "3 servers, all well")
     assert "<script" in shell.do("curl -sf -H 'Accept: text/html' http://127.0.0.1:8080/")
     assert "42" in shell.do("kotoba cypher 'RETURN 6 * 7'")
-    shell.do("python -I -c 'import kotoba_client'")
+    shell.do("python -I -c 'import kotoba_client, kotoba_plugin'")
     shell.do("kill %1 && wait %1")
 
 

@@ -8,7 +8,7 @@ import yaml
 from cryptography import x509
 
 from kotoba_server.settings import NodeSettings
-from tests.documents import ROOT
+from tests.documents import ROOT, blocks_of
 from tests.kubernetes.control_plane import WITHIN_S
 from tests.waiting import eventually
 
@@ -117,6 +117,16 @@ def test_a_rendering_without_the_cluster_generates_no_secret(namespace):
     assert "Secret" not in objects
     assert not re.search("graph-(auth|tls)", json.dumps(objects))
     assert objects == rendered(namespace)
+
+
+def test_the_values_of_the_manual_mount_plugins(namespace):
+    _, values = blocks_of(ROOT / "docs/use/plugins.md", "text")
+    (namespace.folder / "plugins.yaml").write_text(values)
+    pod = rendered(namespace, "--values plugins.yaml")["StatefulSet"]["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    assert {"name": "plugins", "configMap": {"name": "plugins"}} in pod["volumes"]
+    assert {"name": "plugins", "mountPath": "/plugins"} in container["volumeMounts"]
+    assert {"name": "KOTOBA_PLUGINS_DIR", "value": "/plugins"} in container["env"]
 
 
 def test_scaling_lists_every_pod_as_a_peer_and_restarts_none(namespace):

@@ -26,7 +26,13 @@ import httpx
 import typer
 from prometheus_client.parser import text_string_to_metric_families
 
-PUBLIC_MODULES: Final = ("app", "cluster_core", "cluster_core.errors", "kotoba_client")
+PUBLIC_MODULES: Final = (
+    "app",
+    "cluster_core",
+    "cluster_core.errors",
+    "kotoba_client",
+    "kotoba_plugin",
+)
 SEPARATOR: Final = " > "
 _PACKAGES: Final = ("app", "cluster_core", "kotoba_")
 

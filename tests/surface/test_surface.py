@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+import kotoba_plugin
 from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
-from tests.surface.describe import SEPARATOR, describe, from_text, to_text
+from tests.surface.describe import PUBLIC_MODULES, SEPARATOR, describe, from_text, to_text
 
 RELEASES = {path.stem: from_text(path.read_text()) for path in Path(__file__).parent.glob("*.txt")}
 
@@ -60,7 +61,8 @@ def breaks(recorded, current):
 @pytest.fixture(scope="module")
 def current():
     keys = (key.split(SEPARATOR) for surface in RELEASES.values() for key in surface)
-    return describe({parts[1] for parts in keys if parts[0] == "python" and len(parts) == 2})
+    recorded = {parts[1] for parts in keys if parts[0] == "python" and len(parts) == 2}
+    return describe(recorded.union(PUBLIC_MODULES))
 
 
 @pytest.mark.slow
@@ -70,6 +72,12 @@ def test_nothing_of_a_release_is_removed_or_newly_required(release, current):
     deliberate = DELIBERATE.get(release, ())
     assert [one for one in found if not one.startswith(deliberate)] == []
     assert all(any(one.startswith(start) for one in found) for start in deliberate)
+
+
+def test_the_plugin_api_is_recorded_and_stays_small(current):
+    assert current["python > kotoba_plugin > Transaction > run > (statement)"] == "required"
+    names = "Link Node Path Point Relationship Temporal Transaction function procedure"
+    assert kotoba_plugin.__all__ == names.split()
 
 
 def test_a_record_reads_back_unchanged(current):

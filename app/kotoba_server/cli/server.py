@@ -129,6 +129,7 @@ server_app.callback(invoke_without_command=True)(_serve)
 
 @server_app.command("dev")
 def _dev(
+    *,
     nodes: Annotated[int, typer.Option(min=1, max=9, help="Number of servers.")] = 3,
     port: Annotated[
         int, typer.Option(min=1, max=65_000, help="Port of the first server; the others follow it.")
@@ -168,6 +169,12 @@ def _dev(
     query_log_dir: Annotated[
         Path | None, typer.Option(help="Folder into which each server writes its query log.")
     ] = None,
+    plugins_dir: Annotated[
+        Path | None, typer.Option(help="Folder of Python files with functions and procedures.")
+    ] = None,
+    plugin_memory_bytes_max: Annotated[
+        int | None, typer.Option(help="Memory of each process that runs plugins.")
+    ] = None,
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
@@ -182,6 +189,10 @@ def _dev(
     }
     if query_log_dir is not None:
         settings["query_log_dir"] = query_log_dir.absolute()
+    if plugins_dir is not None:
+        settings["plugins_dir"] = plugins_dir.absolute()
+    if plugin_memory_bytes_max is not None:
+        settings["plugin_memory_bytes_max"] = plugin_memory_bytes_max
     dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
 
 

@@ -77,7 +77,24 @@ async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, st
     return cluster, {"bolt_url": f"bolt://{bolt_address}", "http_url": f"http://{address}"}
 
 
+async def _register_plugins(folder: str) -> None:
+    from cluster_core.common.resources.memory import MemoryBudget
+    from kotoba_server.plugins.protocol import LoadFailed
+    from kotoba_server.plugins.startup import Plugins
+    from kotoba_server.settings import NodeSettings
+
+    default = NodeSettings.model_fields["plugin_memory_bytes_max"].default
+    limit = int(os.environ.get("KOTOBA_PLUGIN_MEMORY_BYTES_MAX") or default)
+    logging.getLogger("kotoba.plugins").setLevel(logging.WARNING)  # A failed test shows prints.
+    try:
+        await Plugins(Path(folder), limit).register(MemoryBudget())
+    except LoadFailed as error:
+        sys.exit(f"KOTOBA_PLUGINS_DIR: {error}")
+
+
 async def _serve() -> None:
+    if folder := _folder("KOTOBA_PLUGINS_DIR"):
+        await _register_plugins(folder)
     running: dict[str, KotobaCluster] = {}
     stopping: set[asyncio.Task[None]] = set()
     requests = asyncio.StreamReader()

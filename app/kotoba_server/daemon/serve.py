@@ -28,6 +28,7 @@ from kotoba_server.daemon.multi_process import check_folders, nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory, limit_arenas
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.logs import configure_logs
+from kotoba_server.plugins.protocol import LoadFailed
 from kotoba_server.private_files import close_to_others, write_privately
 from kotoba_server.settings import NodeSettings, SettingError, load_settings
 from kotoba_server.settings.listing import listed_settings
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from kotoba_server.gateway.main import Gateway
     from kotoba_server.http.server import ProtocolFactory
     from kotoba_server.peers.transport import HttpTransport
+    from kotoba_server.plugins.startup import Plugins
     from kotoba_server.query_log import QueryLog
 
 __all__ = ["serve"]
@@ -178,14 +180,28 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None, query_log: QueryLo
         lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
         _import_server(settings)
-        sign_on = _single_sign_on(settings)
+        sign_on, plugins = _single_sign_on(settings), _plugins(settings)
         cluster = _compose(
-            settings, transport, tls, lacks, sign_on, query_log, wants_keys=wants_keys
+            settings,
+            transport,
+            tls,
+            lacks,
+            sign_on,
+            query_log,
+            plugins=plugins,
+            wants_keys=wants_keys,
         )
         if tls is not None:
             tls.on_refused = cluster.report_certificate
         _print_introduction(settings, _insecurity(lacks))
+        if plugins is not None:
+            _say(f"  plugins in    {settings.plugins_dir}")
+            _say(
+                f"  they define   {', '.join(await plugins.register(cluster.memory)) or 'nothing'}"
+            )
         await cluster.start(settings.address)
+    except LoadFailed as error:
+        raise CommandFailed(f"--plugins-dir: {error}", exit_code=2) from None
     except CannotListen as error:
         options = {settings.address: "--address", settings.bolt_address: "--bolt-address"}
         option = options.get(error.extra["address"], "--peer-address")
@@ -247,6 +263,14 @@ def _single_sign_on(settings: NodeSettings) -> SingleSignOn | None:
     return SingleSignOn(read_oidc_file(settings.oidc_file), http_get)
 
 
+def _plugins(settings: NodeSettings) -> Plugins | None:
+    if settings.plugins_dir is None:
+        return None
+    from kotoba_server.plugins.startup import Plugins
+
+    return Plugins(settings.plugins_dir, settings.plugin_memory_bytes_max)
+
+
 def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     # Imported late, so that a wrong option is reported before half a second of imports.
     from kotoba_server.peers.transport import HttpTransport
@@ -279,6 +303,7 @@ def _compose(
     sign_on: SingleSignOn | None,
     query_log: QueryLog | None,
     *,
+    plugins: Plugins | None,
     wants_keys: bool,
 ) -> KotobaCluster:
     from cluster_core.cluster import KotobaCluster
@@ -295,6 +320,8 @@ def _compose(
             known.oidc_fingerprint, known.oidc_problems = sign_on.fingerprint, sign_on.problems()
         if query_log is not None:
             known.query_log_problem = query_log.file.problem()
+        if plugins is not None:
+            known.plugins_fingerprint = plugins.fingerprint
         return known
 
     cluster = KotobaCluster(

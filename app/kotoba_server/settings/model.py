@@ -171,6 +171,12 @@ class _ProcessSettings(BaseSettings):
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for all vector and full-text indexes. An index that does not fit,
     even when sharded, fails. Default: as for --column-cache-bytes-max."""
+    plugins_dir: Path | None = setting_field(None, Subject.PLUGINS)
+    """Folder of Python files with Cypher functions and procedures, the same on all servers. It is
+    read at startup. Default: no plugins."""
+    plugin_memory_bytes_max: int = setting_field(512 << 20, Subject.PLUGINS, ge=64 << 20)
+    """Memory of each of the up to four processes that run plugins. What they use counts against
+    --memory-bytes-max."""
     primary_addresses: TextList = setting_field((), Subject.STANDBY)
     """Comma-separated URLs of the servers of the other cluster: the primary of this one, now or
     after a switchover. No other URL is ever contacted."""

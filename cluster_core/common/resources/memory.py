@@ -6,7 +6,7 @@ therefore never asks for memory and is never refused. The rest is held in reserv
 - A *cache* takes what is free, and shrinks when anything else needs the memory.
 - *Work* (a request, statement or transaction) reserves as it grows, and is refused if the caches
   cannot make room. It waits only while it holds nothing, so no two wait for each other.
-- Search indexes and named graphs take memory from caches as work does, but keep it.
+- Search indexes, named graphs and plugins take memory from caches as work does, but keep it.
 - A worker process borrows what is free for one task, and is held to that (``common/workers/``).
 
 Caches and large work leave a margin free, so that they cannot crowd out small work.
@@ -64,6 +64,7 @@ _WorkShare = Literal[
     "statements",
     "transactions",
     "workers",
+    "plugins",
 ]
 Share = Literal["process", "store", _CacheShare, _WorkShare]
 
@@ -76,7 +77,7 @@ RESTRAINT_S: Final = 10.0
 _UNRESTRAINED_BYTES: Final = 64 << 10
 _FREEING_S: Final = 2.0
 """The memory of preempted work may stay resident for this long."""
-_TRANSIENT: Final = frozenset(get_args(_WorkShare)) - {"search_indexes", "named_graphs"}
+_TRANSIENT: Final = frozenset(get_args(_WorkShare)) - {"search_indexes", "named_graphs", "plugins"}
 _POLL_S: Final = 0.05
 _TRIM_INTERVAL_S: Final = 0.5
 _WARNING_INTERVAL_S: Final = 60.0
@@ -205,7 +206,7 @@ class MemoryBudget:
     def attainable_bytes(self) -> int:
         """What one cache or request could have once all other work has ended."""
         kept = self.used_bytes["search_indexes"] + self.used_bytes["named_graphs"]
-        return self.capacity_bytes - kept
+        return self.capacity_bytes - kept - self.used_bytes["plugins"]
 
     def metrics(self) -> MemoryMetrics:
         return MemoryMetrics(
@@ -293,7 +294,7 @@ class MemoryBudget:
         resident = self.process.resident_bytes() if self.process else 0
         if not resident or self.total_bytes is None:
             return None
-        return self.total_bytes - self._slack_bytes // 2 - resident
+        return self.total_bytes - self._slack_bytes // 2 - resident - self.used_bytes["plugins"]
 
     def _unused_fixed_bytes(self, headroom_bytes: int | None) -> int:
         """Return the headroom that would be left if work took all that it may."""
@@ -404,7 +405,8 @@ class MemoryBudget:
         """
         if self.process is None or self.total_bytes is None:
             return -_UNLIMITED
-        limit = self.total_bytes - self._slack_bytes - self.used_bytes["workers"]
+        children = self.used_bytes["workers"] + self.used_bytes["plugins"]
+        limit = self.total_bytes - self._slack_bytes - children
         resident = self.process.resident_bytes()
         if resident + work_bytes > limit:
             now = asyncio.get_running_loop().time()

@@ -84,6 +84,7 @@ Code = Literal[
     "keys_bypassed",
     "oidc_differs",
     "oidc_unreachable",
+    "plugins_differ",
     "certificate_expires",
     "certificate_refused",
     "versions_differ",
@@ -132,6 +133,8 @@ class Surroundings(msgspec.Struct, array_like=True):
     """The reason for each identity provider whose keys or metadata cannot be fetched."""
     query_log_problem: str | None = None
     """The reason why the query log cannot be written."""
+    plugins_fingerprint: str = ""
+    """A hash of the source files of the plugins; empty without any."""
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):

@@ -14,6 +14,7 @@ __all__ = [
     "certificates",
     "insecure",
     "keys_bypassed",
+    "plugins_differ",
     "query_log_failed",
     "task_failed",
     "versions_differ",
@@ -97,6 +98,22 @@ def certificates(facts: Facts) -> Iterator[Issue]:
                 command=renew,
                 nodes=[name],
             )
+
+
+def plugins_differ(facts: Facts) -> Iterator[Issue]:
+    by_files: dict[str, list[NodeName]] = defaultdict(list)
+    for node, report in sorted(facts.reports.items()):
+        by_files[report.surroundings.plugins_fingerprint[:8] or "none"].append(name_of(node))
+    if len(by_files) > 1:
+        places = "; ".join(f"{files} at {listed(nodes)}" for files, nodes in by_files.items())
+        yield Issue(
+            code="plugins_differ",
+            severity="warning",
+            summary=f"the servers have different plugins: {places}",
+            action="Restart them with the same files in --plugins-dir, one at a time",
+            command="kotoba issues --watch",
+            nodes=sorted(map(name_of, facts.reports)),
+        )
 
 
 def versions_differ(facts: Facts) -> Iterator[Issue]:

@@ -66,6 +66,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     host.keys_bypassed,
     sign_on.oidc_differs,
     sign_on.oidc_unreachable,
+    host.plugins_differ,
     replicas.rebalancing_paused,
     host.versions_differ,
 )

@@ -408,6 +408,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "oidc_differs", "the servers have different single sign-on settings: 0a1b")],
     ),
     (
+        with_report("node1", surroundings=Surroundings(plugins_fingerprint="0a1b")),
+        [("warning", "plugins_differ", "the servers have different plugins: 0a1b at node1; none")],
+    ),
+    (
         with_report("node1", surroundings=Surroundings(oidc_problems={"corp": "timeout"})),
         [("warning", "oidc_unreachable", "node1 cannot fetch from the identity provider corp: t")],
     ),

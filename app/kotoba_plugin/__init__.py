@@ -1,0 +1,87 @@
+"""The API of plugins: Cypher functions and procedures in the files of ``--plugins-dir``.
+
+The decorators only mark a function, so a unit test can call it like any other. Its annotations,
+defaults and docstring give its signature in Cypher.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Protocol, TypeVar, overload
+
+from kotoba_client import Link, Point, Temporal
+
+__all__ = [
+    "Link",
+    "Node",
+    "Path",
+    "Point",
+    "Relationship",
+    "Temporal",
+    "Transaction",
+    "function",
+    "procedure",
+]
+
+_Body = TypeVar("_Body", bound=Callable[..., object])
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """A read-only copy of a node. Copies with the same ``element_id`` are equal."""
+
+    element_id: str
+    labels: tuple[str, ...] = field(compare=False)
+    properties: Mapping[str, Any] = field(compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Relationship:
+    """A read-only copy of a relationship. Copies with the same ``element_id`` are equal."""
+
+    element_id: str
+    type: str = field(compare=False)
+    source: Node = field(compare=False)
+    target: Node = field(compare=False)
+    properties: Mapping[str, Any] = field(compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Path:
+    """A path. Relationship *i* joins nodes *i* and *i* + 1, in either direction."""
+
+    nodes: tuple[Node, ...]
+    relationships: tuple[Relationship, ...]
+
+
+class Transaction(Protocol):
+    """The first argument of a procedure: the caller's transaction, with the caller's privileges."""
+
+    def run(
+        self, statement: str, parameters: Mapping[str, Any] | None = None
+    ) -> list[dict[str, Any]]:
+        """Run a statement, and return its rows. Its failure fails the call, even if caught."""
+        ...
+
+
+def function(body: _Body, /) -> _Body:
+    """Declare a Cypher function, which computes a value from its arguments alone."""
+    vars(body)["_kotoba_mode"] = "function"
+    return body
+
+
+@overload
+def procedure(body: _Body, /, *, writes: bool = False) -> _Body: ...
+@overload
+def procedure(*, writes: bool = False) -> Callable[[_Body], _Body]: ...
+def procedure(
+    body: _Body | None = None, /, *, writes: bool = False
+) -> _Body | Callable[[_Body], _Body]:
+    """Declare a procedure, which takes a :class:`Transaction` and yields named tuples, if any."""
+
+    def declare(declared: _Body) -> _Body:
+        vars(declared)["_kotoba_mode"] = "write" if writes else "read"
+        return declared
+
+    return declare if body is None else declare(body)

@@ -1,0 +1,104 @@
+"""Conversion between Cypher's values and those that a plugin takes and returns."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set, ValuesView
+from types import MappingProxyType, NoneType
+from typing import Any, Final
+
+from msgspec.msgpack import Decoder, Encoder, Ext
+
+from cluster_core.cypher import values as cypher
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.model import spatial, temporal
+from cluster_core.graph.model import values as stored
+from cluster_core.graph.model.cid import parse_any_cid
+from kotoba_client.array_values import to_python
+from kotoba_client.temporal import Native
+from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal
+from kotoba_server.plugins.protocol import NODE, PATH, RELATIONSHIP, Request
+
+__all__ = ["decode_request", "encode", "to_cypher", "with_native_times"]
+
+_PLAIN: Final = frozenset((NoneType, bool, float, str, bytes))
+
+
+def to_cypher(value: Any) -> Datum:
+    """Convert a plugin's value. Raises TypeError or ValueError if Cypher has no such value."""
+    if type(value) in _PLAIN:
+        return value
+    if type(value) is int:
+        if not stored.INT_MIN <= value <= stored.INT_MAX:
+            raise ValueError("an integer must fit into 64 bits")
+        return value
+    if isinstance(value, Mapping):
+        if not all(isinstance(key, str) for key in value):
+            raise TypeError("the keys of a map must be strings")
+        return {to_cypher(key): to_cypher(item) for key, item in value.items()}
+    if isinstance(value, str):
+        return str.__str__(value)
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    if isinstance(value, Sequence | Set | ValuesView):
+        return list(map(to_cypher, value))
+    if (converted := to_python(value)) is not value:  # from numpy, pandas and their kin
+        return to_cypher(converted)
+    return _from_object(value)
+
+
+def _from_object(value: object) -> Datum:
+    match Temporal.of(value) if isinstance(value, Native) else value:
+        case Node(element_id):
+            return cypher.Node(element_id.encode())
+        case Relationship(element_id, type_name, source, target):
+            return cypher.Relationship(element_id.encode(), type_name, *to_cypher([source, target]))
+        case Path(nodes, relationships):
+            steps = zip(nodes, nodes[1:], relationships, strict=False)
+            is_joined = all({near, far} == {step.source, step.target} for near, far, step in steps)
+            if not is_joined or len(nodes) != len(relationships) + 1:
+                raise ValueError("the relationships of a path must join its nodes")
+            return cypher.Path(to_cypher(nodes), to_cypher(relationships))
+        case Temporal(kind=kind, text=text):
+            return temporal.from_text(kind, text)
+        case Point() as point:
+            return spatial.Point.from_map(point.to_dict())
+        case Link(cid=cid):
+            return stored.Link(parse_any_cid(cid))
+    raise TypeError(f"Cypher has no value of the type {type(value).__name__}")
+
+
+def with_native_times(value: object) -> object:
+    """Convert temporal values to the types of ``datetime``, also in lists and maps."""
+    if isinstance(value, list):
+        return list(map(with_native_times, value))
+    if isinstance(value, dict):
+        return {key: with_native_times(item) for key, item in value.items()}
+    return value.to_native() if isinstance(value, Temporal) else value
+
+
+def _to_extension(value: Datum) -> Ext:
+    if isinstance(value, cypher.Element):
+        return Ext(NODE if isinstance(value, cypher.Node) else RELATIONSHIP, value.id)
+    if isinstance(value, cypher.Path):
+        return Ext(PATH, encode([value.nodes, value.relationships]))
+    return stored.encode_extension(value)
+
+
+def _from_extension(code: int, data: memoryview) -> object:
+    if code == NODE:
+        element_id, labels, properties = _decode(data)
+        return Node(element_id, tuple(labels), MappingProxyType(properties))
+    if code == RELATIONSHIP:
+        element_id, type_name, source, target, properties = _decode(data)
+        return Relationship(element_id, type_name, source, target, MappingProxyType(properties))
+    if code == PATH:
+        return Path(*map(tuple, _decode(data)))
+    value: Datum = stored.decode_extension(code, data)
+    if isinstance(value, spatial.Point):
+        return Point(*value.coordinates, srid=value.srid)
+    return Link(str(value)) if isinstance(value, stored.Link) else Temporal(value.name, str(value))
+
+
+encode: Final = Encoder(enc_hook=_to_extension).encode
+_decode: Final = Decoder(ext_hook=_from_extension).decode
+decode_request: Final = Decoder(Request, ext_hook=_from_extension).decode

@@ -1,0 +1,100 @@
+"""A plugin for tests. They find a line by its comment."""
+
+from __future__ import annotations
+
+import ctypes
+import itertools
+import os
+import resource
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import date, timedelta
+from typing import Any, NamedTuple
+
+from kotoba_plugin import Node, Path, Transaction, function, procedure
+
+kept = []
+
+
+class Item(NamedTuple):
+    value: Any
+
+
+@function
+def same(value: Any) -> Any:
+    return value
+
+
+@function
+def scale(number: float, factor: float = 2) -> float:
+    """Multiplies a number."""
+    return number * factor
+
+
+@function
+def tomorrow(day: date) -> date:
+    return day + timedelta(days=1)
+
+
+@function
+def keys(node: Node) -> list[str]:
+    return sorted(node.properties)
+
+
+@function
+def sources(path: Path) -> list[Node]:
+    return [step.source for step in path.relationships]
+
+
+@function  # wrong
+def evaluate(expression: str) -> int | list:
+    return eval(expression)  # raises
+
+
+@function
+def first_seen(node: Node) -> Node:
+    kept.append(node)
+    return kept[0]
+
+
+@function
+def pid() -> int:
+    return os.getpid()
+
+
+@function
+def crash(number: int = 0) -> int:
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    return ctypes.string_at(0)  # crashes
+
+
+@function
+def spin() -> int:
+    return print("spinning") or sum(itertools.repeat(0))  # spins
+
+
+@function
+def leak() -> int:
+    return len([time.sleep(0.02) or b"x" * (2 << 20) for _ in itertools.count()])  # leaks
+
+
+@procedure
+def naturals(tx) -> Iterator[Item]:
+    try:
+        yield from map(Item, itertools.count())
+    finally:
+        kept.append("closed")
+
+
+@procedure
+def read(tx: Transaction, statement: str, parameters: dict | None = None) -> Iterator[Item]:
+    for row in tx.run(statement, parameters):  # reads
+        yield Item(*row.values())
+
+
+@procedure(writes=True)
+def write(tx: Transaction, statements: list[str], parameters: dict | None = None) -> None:
+    for statement in statements:
+        with suppress(BaseException):
+            tx.run(statement, parameters)

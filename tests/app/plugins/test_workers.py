@@ -1,0 +1,108 @@
+"""A crash, an endless loop or a leak in a plugin fails one statement, and nothing else."""
+
+import asyncio
+import os
+
+import pytest
+
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.errors import Overloaded, TooLarge
+from kotoba_server.plugins import pool
+from kotoba_server.plugins.protocol import Load
+from tests.app.plugins.lab_server import column, lab_server, line_of
+from tests.waiting import eventually
+
+
+def until(holds):
+    return asyncio.to_thread(eventually, holds, 60)
+
+
+@pytest.mark.slow
+async def test_a_crash_names_its_line_and_costs_one_process(caplog):
+    async with lab_server() as server:
+        await column(server, "UNWIND range(1, 5) AS i CREATE ({i: i})-[:R]->()")
+        with pytest.raises(ProcedureCallFailed, match=f"{line_of('crashes')}: .*Segmentation"):
+            await column(server, "MATCH (n)-->() WHERE lab.crash(n.i) = 1 OR n.i < 0 RETURN n")
+        assert caplog.text.count("Fatal Python error") == 1
+        assert await column(server, "RETURN lab.same(1)") == [1]
+
+
+@pytest.mark.full
+async def test_an_endless_loop_holds_up_no_other_call_and_ends_with_its_statement(caplog):
+    async with lab_server() as server:
+        (pid,) = await column(server, "RETURN lab.pid()")
+        spinning = asyncio.create_task(column(server, "CALL lab.read('RETURN lab.spin()')"))
+        await until(lambda: "spinning" in caplog.text)
+        assert await column(server, "RETURN lab.pid()") != [pid]
+        spinning.cancel()
+        await until(lambda: not os.path.exists(f"/proc/{pid}"))
+        assert line_of("spins") in caplog.text.replace('"', "")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("options", "setting"),
+    [({"worker_mib": 96}, "--plugin-memory"), ({"memory_bytes_max": 256 << 20}, "--memory")],
+)
+async def test_a_leak_ends_at_the_limit_and_returns_its_memory(options, setting):
+    async with lab_server(**options) as server:
+        assert server.memory.used_bytes["plugins"] > 4 << 20
+        with pytest.raises(ProcedureCallFailed, match=f"{line_of('leaks')}: .*{setting}-bytes-max"):
+            await column(server, "RETURN lab.leak()")
+        await until(lambda: server.memory.used_bytes["plugins"] == 0)
+        assert await column(server, "RETURN lab.same(1)") == [1]
+
+
+@pytest.mark.full
+async def test_an_exit_a_huge_allocation_and_a_huge_result_are_errors():
+    async with lab_server() as server:
+        for expression, error, message in (
+            ("os._exit(7)", ProcedureCallFailed, "exit code 7"),
+            ("bytes(1 << 31)", ProcedureCallFailed, "more than 512 MiB"),
+            ("[bytes(40 << 20)]", TooLarge, "a value may have at most"),
+        ):
+            with pytest.raises(error, match=message):
+                await column(server, f"RETURN lab.evaluate('{expression}')")
+
+
+@pytest.mark.full
+async def test_more_nested_calls_than_workers_all_finish_and_the_pool_shrinks(monkeypatch):
+    monkeypatch.setattr(pool, "_IDLE_S", 0.5)
+    text = """CALL lab.naturals() YIELD value AS i WITH i LIMIT 2
+    CALL lab.read('RETURN lab.evaluate("time.sleep(0.1) or pid()")') YIELD value RETURN value"""
+    async with lab_server() as server:
+        answers = await asyncio.gather(*(column(server, text) for _ in range(20)))
+        pids = {pid for answer in answers for pid in answer}
+        assert list(map(len, answers)) == [2] * 20
+        assert len(pids) <= pool.WORKERS_MAX
+        await until(lambda: sum(os.path.exists(f"/proc/{pid}") for pid in pids) <= 1)
+
+
+@pytest.mark.full
+async def test_a_call_is_refused_while_all_workers_wait(monkeypatch):
+    monkeypatch.setattr(pool, "WORKERS_MAX", 1)
+    monkeypatch.setattr(pool, "_STALL_S", 0.01)
+    workers = pool.Pool(Load("", {}, 1 << 29), MemoryBudget())
+    async with workers.lease("first") as held:
+        with pytest.raises(Overloaded):
+            await workers.lease("second").__aenter__()
+    async with workers.lease("second") as worker:
+        assert worker is held
+
+
+@pytest.mark.full
+async def test_a_new_worker_runs_the_code_of_the_startup_or_says_why_not(tmp_path):
+    (model := tmp_path / "model").touch()
+    (tmp_path / "acme.py").write_text(
+        f"import os, kotoba_plugin\nos.stat({str(model)!r})\n@kotoba_plugin.function\n"
+        "def run(code: int) -> int: return code and os._exit(code)"
+    )
+    async with lab_server(tmp_path) as server:
+        (tmp_path / "acme.py").write_text("half of an edit")
+        model.unlink()
+        for message in ("exit code 1", "no longer load: acme.py, line 2: FileNotFoundError"):
+            with pytest.raises(ProcedureCallFailed, match=message):
+                await column(server, "RETURN acme.run(1)")
+        model.touch()
+        assert await column(server, "RETURN acme.run(0)") == [0]
