@@ -9,20 +9,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import re
 import signal
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from time import monotonic
 from typing import Final
 
 from cluster_core.common.resources.memory import MemoryBudget
-from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.common.scheduling.supervision import spawn
-from cluster_core.common.workers.child import start_child
+from cluster_core.common.workers.child import Child
 from cluster_core.cypher.sizes import require_room
 from cluster_core.errors import Overloaded, TooLarge
 from cluster_core.graph.model.values import encode_message
@@ -33,9 +30,6 @@ __all__ = ["PluginProcess"]
 log = logging.getLogger("kotoba.plugins")
 
 _MAIN: Final = "kotoba_server.plugins.worker.main"
-_WITHHELD: Final = ("KOTOBA_", "AWS_", "AZURE_", "GOOGLE_", "OTEL_")
-"""The variables that may hold the server's secrets."""
-_DEFAULTS: Final = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "PYTHONUNBUFFERED": "1"}
 _MEASURING_INTERVAL_S: Final = 0.05
 _LAST_WORDS_S: Final = 2.0
 _OUTPUT_BYTES: Final = 4_096
@@ -48,19 +42,15 @@ class PluginProcess:
 
     def __init__(self, load: Load, memory: MemoryBudget) -> None:
         self._load, self._memory, self._reservation = load, memory, memory.reserve("plugins")
-        kept = {key: os.environ[key] for key in os.environ if not key.upper().startswith(_WITHHELD)}
         self._output, theirs = socket.socketpair()
         with theirs:
-            self._child, self._socket = start_child(
-                _MAIN, runs_site_hooks=True, environment=_DEFAULTS | kept, output=theirs.fileno()
-            )
-        self._statm = Path(f"/proc/{self._child.pid}/statm")
+            self._child = Child(_MAIN, runs_site_hooks=True, output=theirs.fileno())
         self._ended, self._turn = asyncio.Event(), asyncio.Lock()
         self._is_stopping, self._replied_at = False, monotonic()
         self._reason = self._last_output = ""
 
     async def connect(self) -> None:
-        self._reader, self._writer = await asyncio.open_unix_connection(sock=self._socket)
+        self._reader, self._writer = await asyncio.open_unix_connection(sock=self._child.socket)
 
     @property
     def is_alive(self) -> bool:
@@ -121,19 +111,20 @@ class PluginProcess:
             while self.is_alive:
                 self._measure()
                 await asyncio.sleep(_MEASURING_INTERVAL_S)
+            if self._child.poll() is not None:
+                self._child.kill()  # Its own children would keep the output open.
             await asyncio.wait([logging_output], timeout=_LAST_WORDS_S)
             self._child.kill()
             await asyncio.to_thread(self._child.wait)  # Freeing gigabytes takes a while.
         finally:
             logging_output.cancel()
-            with self._child:
-                self._child.kill()
+            self._child.end()
             self._writer.transport.abort()
             self._reservation.release()
             self._ended.set()
 
     def _measure(self) -> None:
-        if (size := resident_bytes(self._statm)) > self._load.memory_bytes_max:
+        if (size := self._child.resident_bytes()) > self._load.memory_bytes_max:
             self._stop_at_limit()
         elif (growth := size - self._reservation.size_bytes) > 0 and not self._has_room(growth):
             self.stop("the server has no memory left for it (--memory-bytes-max)")

@@ -2,9 +2,9 @@
 
 A thread would not do: it cannot be killed, and its memory cannot be limited.
 
-``SIGIO`` ends the child when its stdin closes. That is a pipe which only the server holds, so the
-child ends with the server, even after ``SIGKILL``. Where the signal is ignored, it ends when it
-next uses its socket.
+The child leads a process group, so whatever it starts ends with it. ``SIGIO`` ends that group when
+a pipe closes which only the server holds, so also after the server's ``SIGKILL``. Where the signal
+is ignored, the child ends when it next uses its socket.
 """
 
 from __future__ import annotations
@@ -16,53 +16,104 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
+from typing import Final
 
-__all__ = ["attach", "data_limit", "start_child"]
+from cluster_core.common.resources.resident import resident_bytes
+
+__all__ = ["Child", "attach", "data_limit"]
+
+_WITHHELD: Final = ("KOTOBA_", "AWS_", "AZURE_", "GOOGLE_", "OTEL_", "NOTIFY_SOCKET")
+"""The variables that may hold the server's secrets, or speak for it."""
+_DEFAULTS: Final = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "PYTHONUNBUFFERED": "1"}
+_SHUTDOWN: Final = (signal.SIGINT, signal.SIGTERM)
 
 
-def start_child(
-    module: str,
-    *,
-    runs_site_hooks: bool = False,
-    environment: Mapping[str, str] | None = None,
-    output: int | None = None,
-) -> tuple[subprocess.Popen[bytes], socket.socket]:
-    """Run ``module.serve(descriptor)`` in a child, which finds modules where this process does.
+class Child(subprocess.Popen[bytes]):
+    """Runs ``module.serve(descriptor)``, and finds modules where this process does.
 
-    Return the child and a socket to it. Unlike a pipe, that can time out in both directions.
+    The caller must close ``socket``. Unlike a pipe, that can time out in both directions.
     """
-    folders = [str(Path(__file__).parents[3]), *filter(os.path.isabs, map(str, sys.path))]
-    ours, theirs = socket.socketpair()
-    with theirs:
-        serve = f"from {module} import serve; serve({theirs.fileno()})"
-        script = f"import sys; sys.path[:] = sys.argv[1:]; del sys.argv[1:]; {serve}"
-        try:
-            child = subprocess.Popen(
-                [sys.executable, "-P" if runs_site_hooks else "-PS", "-c", script, *folders],
-                stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
-                env=environment,
-                pass_fds=[theirs.fileno()],
-            )
-        except OSError:
-            ours.close()
-            raise
-    return child, ours
+
+    def __init__(
+        self, module: str, *, runs_site_hooks: bool = False, output: int | None = None
+    ) -> None:
+        folders = [str(Path(__file__).parents[3]), *filter(os.path.isabs, map(str, sys.path))]
+        kept = {key: os.environ[key] for key in os.environ if not key.upper().startswith(_WITHHELD)}
+        self._is_killed = False
+        self.socket, theirs = socket.socketpair()
+        with theirs:
+            serve = f"from {module} import serve; serve({theirs.fileno()})"
+            script = f"import sys; sys.path[:] = sys.argv[1:]; del sys.argv[1:]; {serve}"
+            try:
+                super().__init__(
+                    [sys.executable, "-P" if runs_site_hooks else "-PS", "-c", script, *folders],
+                    stdin=subprocess.PIPE,
+                    stdout=output,
+                    stderr=output,
+                    env=_DEFAULTS | kept,
+                    pass_fds=[theirs.fileno()],
+                    process_group=0,
+                )
+            except OSError:
+                self.socket.close()
+                raise
+        self._statm = Path(f"/proc/{self.pid}/statm")
+
+    def resident_bytes(self) -> int:
+        return resident_bytes(self._statm)
+
+    def is_runnable(self) -> bool:
+        """Return True if the child is running or waits for a core. Only Linux can tell."""
+        with suppress(OSError):
+            status = Path(f"/proc/{self.pid}/stat").read_bytes()
+            return status.rpartition(b") ")[2].startswith(b"R")
+        return False
+
+    def kill(self) -> None:
+        """Kill the whole group, but only once: afterwards its number may be reused."""
+        if not self._is_killed:
+            self._is_killed = True
+            with suppress(ProcessLookupError, PermissionError):  # it is empty, or has only zombies
+                os.killpg(self.pid, signal.SIGKILL)
+        super().kill()
+
+    def end(self) -> int:
+        """Kill the group, wait for the child, and return its exit status."""
+        with self:
+            self.kill()
+        return self.wait()
 
 
 def attach(descriptor: int) -> socket.socket:
     """In the child, tie its life to that of the server, and return the socket to the server."""
-    for number in (signal.SIGINT, signal.SIGTERM):  # a server that shuts down ends its statements
-        signal.signal(number, signal.SIG_IGN)
+    for number in _SHUTDOWN:  # a server that shuts down ends its statements
+        signal.signal(number, lambda *_: None)  # other programs would inherit SIG_IGN
     signal.signal(signal.SIGIO, signal.SIG_DFL)
-    fcntl.fcntl(0, fcntl.F_SETOWN, os.getpid())
-    fcntl.fcntl(0, fcntl.F_SETFL, os.O_ASYNC)
+    lifeline, null = os.dup(0), os.open(os.devnull, os.O_RDONLY)
+    fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+    fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    os.dup2(null, 0)
+    with suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_text("1000")  # the kernel then spares the server
     os.set_inheritable(descriptor, False)
+    os.register_at_fork(
+        before=partial(signal.pthread_sigmask, signal.SIG_BLOCK, _SHUTDOWN),
+        after_in_parent=partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, _SHUTDOWN),
+        after_in_child=partial(_detach, descriptor, null),
+    )
     return socket.socket(fileno=descriptor)
+
+
+def _detach(descriptor: int, null: int) -> None:
+    """Make a fork an ordinary process. With the socket, its reply would answer a later request."""
+    os.dup2(null, descriptor, inheritable=False)
+    for number in _SHUTDOWN:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _SHUTDOWN)
 
 
 @contextmanager

@@ -15,14 +15,12 @@ import pickle
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from pathlib import Path
 from threading import Event
 from typing import Any, Final
 
 from cluster_core.common.workers import worker_process
 from cluster_core.common.workers.allowances import FIXED_BYTES
-from cluster_core.common.workers.child import start_child
+from cluster_core.common.workers.child import Child
 from cluster_core.common.workers.worker_process import Request, Task
 from cluster_core.errors import Overloaded
 
@@ -107,13 +105,14 @@ class _Process:
     def __init__(self) -> None:
         self.resident_bytes = 0
         """Its size after the last task."""
-        self.child, self._socket = start_child(worker_process.__name__)
+        self.child = Child(worker_process.__name__)
+        self._socket = self.child.socket
 
     def exchange(self, request: Request) -> object:
         self._socket.settimeout(_SILENCE_S + _SLOWDOWN_MAX * request.limit_s)
         self._socket.sendall(pickle.dumps(request))
         while not self._has_answered():
-            if not self._is_runnable():
+            if not self.child.is_runnable():
                 raise TimeoutError("it does not answer")
         with self._socket.makefile("rb") as response:
             outcome, self.resident_bytes = pickle.load(response), pickle.load(response)
@@ -126,14 +125,6 @@ class _Process:
             return False
         return True
 
-    def _is_runnable(self) -> bool:
-        """Only Linux can tell."""
-        with suppress(OSError):
-            status = Path(f"/proc/{self.child.pid}/stat").read_bytes()
-            return status.rpartition(b") ")[2].startswith(b"R")
-        return False
-
     def end(self) -> int:
-        with self._socket, self.child:
-            self.child.kill()
-        return self.child.returncode
+        with self._socket:
+            return self.child.end()

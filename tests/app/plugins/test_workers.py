@@ -2,10 +2,13 @@
 
 import asyncio
 import os
+import signal
+from pathlib import Path
 
 import pytest
 
 from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import Overloaded, TooLarge
 from kotoba_server.plugins import pool
@@ -64,6 +67,20 @@ async def test_an_exit_a_huge_allocation_and_a_huge_result_are_errors():
         ):
             with pytest.raises(error, match=message):
                 await column(server, f"RETURN lab.evaluate('{expression}')")
+
+
+@pytest.mark.full
+async def test_the_processes_of_a_plugin_answer_no_call_and_end_with_their_worker():
+    async with lab_server() as server:
+        assert await column(server, "RETURN lab.fork()") == ["parent"]
+        statuses = await column(server, "RETURN lab.terminate_children()")
+        assert statuses == [[-signal.SIGTERM, -signal.SIGTERM, 0]]
+        (pid,) = await column(server, "RETURN lab.evaluate('os.fork() or time.sleep(90)')")
+        statm = Path(f"/proc/{pid}/statm")
+        assert resident_bytes(statm)
+        with pytest.raises(ProcedureCallFailed, match="Segmentation"):
+            await column(server, "RETURN lab.crash()")
+        await until(lambda: not resident_bytes(statm))
 
 
 @pytest.mark.full

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import faulthandler
 import inspect
-import io
 import os
 import signal
 import socket
-import sys
 import threading
 import traceback
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path
 from time import monotonic
 from typing import Any, Final
 
@@ -36,12 +33,10 @@ _PAGE_S: Final = 0.02
 
 def serve(descriptor: int) -> None:
     server = attach(descriptor)
-    sys.stdin = io.StringIO()
     faulthandler.enable(all_threads=False)
     faulthandler.register(signal.SIGUSR1, all_threads=False, chain=True)
     with suppress(OSError):
         os.nice(_NICENESS)
-        Path("/proc/self/oom_score_adj").write_text("1000")  # the kernel then spares the server
     session = _Session(server)
     with data_limit(session.memory_bytes_max):
         session.send(session.loader.load())

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import ctypes
 import itertools
+import multiprocessing
 import os
 import resource
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -77,6 +79,23 @@ def spin() -> int:
 @function
 def leak() -> int:
     return len([time.sleep(0.02) or b"x" * (2 << 20) for _ in itertools.count()])  # leaks
+
+
+@function
+def fork() -> str:
+    if not (child := os.fork()):
+        return "child"
+    os.waitpid(child, 0)
+    return "parent"
+
+
+@function
+def terminate_children() -> list[int]:
+    (forked := multiprocessing.get_context("fork").Process(target=time.sleep, args=[90])).start()
+    forked.terminate()
+    forked.join()
+    (program := subprocess.Popen(["sleep", "90"])).terminate()
+    return [forked.exitcode, program.wait(), subprocess.call(["cat"])]
 
 
 @procedure
