@@ -77,10 +77,10 @@ class _Proxy:
         if message := self._fatal.get(call.meter):
             raise ProcedureCallFailed(message)
         lose_priority()
-        codec = Codec(call, self._name)
+        codec, value_bytes_max = Codec(call, self._name), call.limits.cypher_value_bytes_max
         async with aclosing(codec.pages(rows)) as inputs:
             async for arguments in inputs:
-                start = Start(next(_NUMBERS), self._name, arguments)
+                start = Start(next(_NUMBERS), self._name, arguments, value_bytes_max)
                 async with aclosing(self._converse(call, codec, start)) as outputs:
                     async for page in outputs:
                         yield page

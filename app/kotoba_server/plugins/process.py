@@ -74,7 +74,9 @@ class PluginProcess:
                 await self.send(request)
                 (size,) = LENGTH.unpack(await self._reader.readexactly(LENGTH.size))
                 require_room(size - PAGE_BYTES)
-                reply = decode(await self._reader.readexactly(size))
+                message = await self._reader.readexactly(size)
+                is_long = size > 2 * PAGE_BYTES  # Decoding a million dates takes seconds.
+                reply = await asyncio.to_thread(decode, message) if is_long else decode(message)
             self._replied_at = monotonic()
             if isinstance(reply, Failed) and reply.is_out_of_memory:
                 self._stop_at_limit()

@@ -60,6 +60,8 @@ class Start(_Message):
     name: str
     rows: list[Any]
     """The arguments: one row for a procedure, and any number for a function."""
+    value_bytes_max: int
+    """The worker weighs its values, since a short message may decode to a huge list."""
 
 
 class Rows(_Message):

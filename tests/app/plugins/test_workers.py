@@ -10,7 +10,7 @@ import pytest
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.cypher.errors import ProcedureCallFailed
-from cluster_core.errors import Overloaded, TooLarge
+from cluster_core.errors import Overloaded
 from kotoba_server.plugins import pool
 from kotoba_server.plugins.protocol import Load
 from tests.app.plugins.lab_server import column, lab_server, line_of
@@ -60,13 +60,15 @@ async def test_a_leak_ends_at_the_limit_and_returns_its_memory(options, setting)
 @pytest.mark.full
 async def test_an_exit_a_huge_allocation_and_a_huge_result_are_errors():
     async with lab_server() as server:
-        for expression, error, message in (
-            ("os._exit(7)", ProcedureCallFailed, "exit code 7"),
-            ("bytes(1 << 31)", ProcedureCallFailed, "more than 512 MiB"),
-            ("[bytes(40 << 20)]", TooLarge, "a value may have at most"),
+        for expression, message in (
+            ("os._exit(7)", "exit code 7"),
+            ("bytes(1 << 31)", "more than 512 MiB"),
+            ("[bytes(40 << 20)]", "a value may have at most"),
+            ("[None] * 1_100_000", f"{line_of('wrong')}: .*1048576 items"),
         ):
-            with pytest.raises(error, match=message):
+            with pytest.raises(ProcedureCallFailed, match=message):
                 await column(server, f"RETURN lab.evaluate('{expression}')")
+        assert await column(server, "RETURN size(lab.same(range(1, 100000)))") == [100_000]
 
 
 @pytest.mark.full

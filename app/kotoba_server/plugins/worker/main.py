@@ -11,12 +11,15 @@ import threading
 import traceback
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import cache
 from time import monotonic
 from typing import Any, Final
 
 from msgspec import Raw
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.workers.child import attach, data_limit
+from cluster_core.cypher.sizes import bounded, limiting_values
 from kotoba_server.plugins import protocol
 from kotoba_server.plugins.protocol import LENGTH, PAGE_BYTES, Close, Failed, Page, Rows, Start
 from kotoba_server.plugins.worker.loader import PluginLoader
@@ -41,6 +44,11 @@ def serve(descriptor: int) -> None:
     with data_limit(session.memory_bytes_max):
         session.send(session.loader.load())
         session.serve(None)
+
+
+@cache
+def _limits(value_bytes_max: int) -> LimitConfig:
+    return LimitConfig(cypher_value_bytes_max=value_bytes_max)
 
 
 class _Closed(BaseException):
@@ -94,11 +102,12 @@ class _Call:
     def __init__(self, session: _Session, request: Start) -> None:
         self._session, self._routine = session, session.loader.routines[request.name]
         self._results = self._routine.results(self, request.rows)
+        self._limits = _limits(request.value_bytes_max)
         self.is_closed = False
 
     def advance(self) -> Page | Failed:
         try:
-            with suppress(_Closed):
+            with suppress(_Closed), limiting_values(self._limits):
                 page = None if self.is_closed else self._next_page()
                 if page is not None and not self.is_closed:
                     return page
@@ -128,7 +137,8 @@ class _Call:
         if not isinstance(statement, str) or not isinstance(parameters, Mapping | None):
             raise TypeError("run() takes a string and a mapping of parameters")
         location = session.loader.innermost(traceback.walk_stack(inspect.currentframe()))
-        session.send(protocol.Run(to_cypher(statement), to_cypher(parameters or {}), location))
+        values = bounded(to_cypher(parameters or {}))
+        session.send(protocol.Run(to_cypher(statement), values, location))
         rows = session.serve(self)
         if self.is_closed:
             raise _Closed

@@ -10,6 +10,7 @@ from operator import or_
 from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
+from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
 from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal, Transaction
 from kotoba_server.plugins.protocol import Declaration
@@ -17,6 +18,7 @@ from kotoba_server.plugins.worker.values import to_cypher, with_native_times
 
 __all__ = ["Routine"]
 
+_SMALL: Final = frozenset((NoneType, bool, int, float))
 _NATIVE_TIMES: Final[dict[object, Kind]] = {
     date: Kind.DATE,
     time: Kind.TIME | Kind.LOCAL_TIME,
@@ -58,7 +60,7 @@ class _Type:
     def checked(self, given: object) -> Datum:
         """Return ``given`` as a Cypher value of this type."""
         if type(value := to_cypher(given)) in self._accepted:
-            return value
+            return value if type(value) in _SMALL else bounded(value)
         if type(value) is int and float in self._accepted:
             return float(value)
         raise TypeError(f"{self.subject} must be {self.kind}, not {kind_of(value)}")
