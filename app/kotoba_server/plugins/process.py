@@ -71,6 +71,8 @@ class PluginProcess:
         """Return the reply, which is ``Failed`` if the worker ends. Cancellation ends it."""
         try:
             async with self._turn:
+                if self._is_stopping:  # A nested call may have left its reply unread.
+                    raise ConnectionAbortedError
                 await self.send(request)
                 (size,) = LENGTH.unpack(await self._reader.readexactly(LENGTH.size))
                 require_room(size - PAGE_BYTES)

@@ -12,7 +12,7 @@ from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import Overloaded
 from kotoba_server.plugins import pool
-from kotoba_server.plugins.protocol import Load
+from kotoba_server.plugins.protocol import Close, Load, Start
 from tests.app.plugins.lab_server import column, lab_server, line_of
 from tests.waiting import eventually
 
@@ -108,6 +108,18 @@ async def test_a_call_is_refused_while_all_workers_wait(monkeypatch):
             await workers.lease("second").__aenter__()
     async with workers.lease("second") as worker:
         assert worker is held
+
+
+@pytest.mark.full
+async def test_a_stopped_worker_leaves_its_unread_reply_to_no_outer_call():
+    source = b"import kotoba_plugin\n@kotoba_plugin.function\ndef one() -> int: return 1"
+    workers, decoded = pool.Pool(Load("", {"acme.py": source}, 1 << 29), MemoryBudget()), []
+    async with workers.lease("transaction") as worker:
+        await worker.send(Start(1, "acme.one", [[]], 1 << 20))
+        await until(lambda: worker._reader._buffer)
+        worker.stop("its statement has ended")
+        assert (await worker.exchange(Close(0), decoded.append)).reason == "its statement has ended"
+    assert not decoded
 
 
 @pytest.mark.full
