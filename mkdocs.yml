@@ -29,6 +29,7 @@ nav:
       - use/cypher.md
       - use/transactions.md
       - use/indexes.md
+      - use/expiry.md
       - use/slow-queries.md
       - use/cypher-functions.md
       - use/procedures.md

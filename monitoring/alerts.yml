@@ -225,6 +225,13 @@ groups:
         annotations:
           summary: "The newest backup of job {{ $labels.backup }} is {{ $value | humanizeDuration }} old"
 
+      - alert: KotobaExpiryBehind
+        expr: max(kotoba_expiry_overdue_seconds) > 600 or max(kotoba_expiry_failing_policies) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Expiry does not delete all that is due"
+
       - alert: KotobaFollowerLags
         expr: min(kotoba_follow_lag_seconds > 0) > 60
         for: 5m

@@ -280,6 +280,8 @@ class LimitConfig:
     """Maximum properties of a node or edge."""
     property_name_bytes_max: int = _setting(256, Subject.DATA, le=4_096)
     """Maximum length of a property name."""
+    expiry_interval_ms: int = _setting(60_000, Subject.STORAGE, ge=10, le=_DAY_MS)
+    """Pause between the sweeps of a database that has expiry policies."""
     indexes_max: int = _setting(10_000, Subject.DATA, le=INDEXES_CEILING)
     """Maximum indexes and constraints in each database.
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 __all__ = [
     "NOTHING_TO_REVIEW",
+    "NO_EXPIRY_POLICY",
     "UNSTABLE_PAGE",
     "Mistake",
     "Name",
@@ -252,12 +253,28 @@ _LOST_PRIVILEGES: Final = _Kind(
     "01000",
     "warn: privileges lost",
 )
+_NO_EXPIRY: Final = _Kind(
+    "Neo.ClientNotification.Procedure.ProcedureWarning",
+    "The node will not expire.",
+    "01000",
+    "warn: no expiry policy",
+)
+NO_EXPIRY_POLICY: Final = Notification(
+    _NO_EXPIRY.code,
+    _NO_EXPIRY.title,
+    "No expiry policy covers :TTL(ttl), so nothing is deleted. Run: CREATE INDEX ttl FOR (n:TTL) "
+    "ON (n.ttl); CALL db.awaitIndexes(); CALL kotoba.expiry.set('ttl', duration('PT0S'))",
+    "WARNING",
+    "GENERIC",
+    Position(0, 1, 1),
+)
 _BY_CODE: Final = {
     kind.code: kind
     for kind in (
         _UNSTABLE_PAGE,
         _UNREACHABLE,
         _LOST_PRIVILEGES,
+        _NO_EXPIRY,
         *_UNKNOWN.values(),
         *(advice.kind for advice in _MISTAKES.values()),
     )

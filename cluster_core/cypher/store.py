@@ -33,11 +33,13 @@ from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.named_graphs import GraphCatalog
 from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.reports.deployment import Deployment
+from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import StatementStatistics
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.change_log import ChangeLog
 from cluster_core.cypher.fragments import FragmentServers
+from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
@@ -142,6 +144,7 @@ class Index(NamedTuple):
     """The reason why a search index has the state ``failed``."""
     usage: IndexUse | None = None
     """Set only by :meth:`Schema.with_reads`."""
+    expires_after_ms: int | None = None
 
     @classmethod
     def of(cls, definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
@@ -157,6 +160,7 @@ class Index(NamedTuple):
             definition.property_type,
             id=definition.id,
             search=definition.search,
+            expires_after_ms=definition.expires_after_ms,
         )
 
     @property
@@ -533,6 +537,14 @@ class Schema(Protocol):
         """Drop one of :meth:`indexes`. Returns False if it no longer exists."""
         ...
 
+    async def set_expiry(self, index: Index, after_ms: int | None) -> None:
+        """Set the expiry policy of one of :meth:`indexes`, or remove it with None."""
+        ...
+
+    async def expiry_statuses(self) -> dict[int, ExpiryStatus]:
+        """Return the progress of the policies that have been swept, by index id."""
+        ...
+
     async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         """Return statistics for these labels and types, and for all elements.
 
@@ -566,6 +578,10 @@ class Services(Protocol):
 
     async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
         """Create or replace a file in the export folder. Raises Unwritable and Overloaded."""
+        ...
+
+    def warn(self, warning: Notification) -> None:
+        """Attach a notification to the statement's result, in place of an earlier one."""
         ...
 
     def deployment(self) -> Deployment: ...

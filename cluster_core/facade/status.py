@@ -109,6 +109,8 @@ class StatusApi(FacadeBase):
             columns=node.column_metrics,
             search=node.search_metrics,
             locks=node.lock_metrics,
+            expiry=node.expiry_metrics,
+            expiry_policies=node.databases.expiry_statuses(),
             store_bytes=tuple(node.engine.memory_bytes().items()),
             memory=self.memory.metrics(),
             databases=DatabaseMetrics(

@@ -545,6 +545,12 @@ class Draft:
             self.put(self._index_key(one.id), encode_definition(one))
         self._evaluation._define(definitions)
 
+    def amend(self, index: IndexDefinition) -> None:
+        """Change an index in the meta group, in a field that does not concern its entries."""
+        assert _stage(self._evaluation.definitions[index.id]) == _stage(index)
+        self.put(self._index_key(index.id), encode_definition(index))
+        self._evaluation._define([index])
+
     def undefine(self, index: int) -> None:
         """Remove an index from the meta group, once it is GONE in every partition."""
         self.delete(self._index_key(index))

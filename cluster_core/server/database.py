@@ -13,6 +13,7 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.schema.expiry_policies import ExpiryPolicies
 from cluster_core.catalog.schema.index_backfill import IndexBackfill
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.key_assignment import KeyAssigner
@@ -27,7 +28,12 @@ from cluster_core.common.ports import (
     Random,
 )
 from cluster_core.common.reports.deployment import Deployment, Setting
-from cluster_core.common.reports.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
+from cluster_core.common.reports.metrics import (
+    ColumnCacheMetrics,
+    ExpiryMetrics,
+    LockMetrics,
+    SearchMetrics,
+)
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.resources.tenants import Owner, Tenant, owned_by
 from cluster_core.common.scheduling.supervision import Supervisor, Work
@@ -89,7 +95,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Database", "Duty", "Shared"]
 
-Duty = Literal["catalog", "search", "column cache", "edge repair"]
+Duty = Literal["catalog", "search", "column cache", "edge repair", "expiry"]
 """A kind of background work that ``upkeep.py`` finds due."""
 
 
@@ -130,6 +136,7 @@ class Shared(Protocol):
     column_metrics: ColumnCacheMetrics
     search_metrics: SearchMetrics
     lock_metrics: LockMetrics
+    expiry_metrics: ExpiryMetrics
 
 
 class Database:
@@ -220,6 +227,7 @@ class Database:
         """Create the index catalog and index backfill."""
         clock, config = self.clock, self.config
         self.indexes = IndexTable(self.meta, self.router, self.engine, config, self.name)
+        self.expiry = ExpiryPolicies(self.meta, self.router, self.indexes, self.name)
         owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
@@ -392,6 +400,7 @@ class Database:
             self._named_graphs,
             self.feed,
             self._server.statement_reports,
+            self.expiry,
         )
         return Statements(context, self._server.budgets.admission)
 
@@ -498,7 +507,12 @@ class Database:
             work["column cache"] = self.statements.columns.run
         if "edge repair" in duties and self._server.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
+        if "expiry" in duties:
+            work["expiry"] = self._sweep
         return work
+
+    async def _sweep(self) -> None:
+        await self.statements.sweeper(self._server.wall, self._server.expiry_metrics).run()
 
     def start(self) -> None:
         if not self.config.storage.column_cache_bytes_max:

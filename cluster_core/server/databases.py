@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, Databases
+from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
@@ -94,6 +95,11 @@ class OpenDatabases:
     def processed(self) -> int:
         opened = self.opened.values()
         return self._earlier_processed + sum(database.writes.processed for database in opened)
+
+    def expiry_statuses(self) -> list[ExpiryStatus]:
+        return [
+            status for opened in self.opened.values() for status in opened.expiry.local.values()
+        ]
 
     def subscribers_dropped(self) -> int:
         opened = self.opened.values()

@@ -216,6 +216,11 @@ class Diagnostics:
             is_column_cache_too_small=node.column_metrics.is_too_large,
             search_indexes_too_large=node.search_metrics.too_large,
             shortages=node.memory.shortages.recent(),
+            late_expiries=[
+                status
+                for status in node.databases.expiry_statuses()
+                if status.is_behind or status.error
+            ],
         )
 
 

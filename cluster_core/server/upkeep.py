@@ -10,6 +10,7 @@ catalog        leads the meta group during a restore or an index change, or lead
 search         has a replica of a database with search indexes, or keeps that database warm
 column cache   has a replica of a large graph, holds a cache, or keeps the database warm
 edge repair    has a replica that has not been repaired since a quorum-loss recovery
+expiry         leads the first partition of a database that takes writes and has expiry policies
 =============  ==============================================================================
 
 A change of an index wakes the loop at once, since a client may be waiting for it.
@@ -28,7 +29,7 @@ from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.coordinator.derived.version_source import is_large_partition
-from cluster_core.graph.indexes.definitions import IndexState
+from cluster_core.graph.indexes.definitions import IndexState, has_expiry
 from cluster_core.jobs.ingest.job import JOB, decode_job
 from cluster_core.replication.evaluation import read_definitions
 from cluster_core.replication.replica import Replica
@@ -55,6 +56,7 @@ class _Summary(NamedTuple):
     ready_indexes: list[int]
     has_searches: bool
     turn: int
+    expires: bool
 
 
 class DatabaseUpkeep:
@@ -158,11 +160,13 @@ class DatabaseUpkeep:
         definitions = own.indexes.known() if own else read_definitions(engine, META_GROUP, database)
         ready = [index.id for index in definitions if index.state is IndexState.READY]
         job = meta.state(JOB, database)
+        mode = meta.catalogs.mode(database)
         summary = self._summaries[database] = _Summary(
             len(ready) < len(definitions) or (job is not None and not decode_job(job).is_over),
             ready,
             any(index.search is not None for index in definitions),
-            meta.catalogs.mode(database).turn,
+            mode.turn,
+            mode.name == "open" and any(map(has_expiry, definitions)),
         )
         return summary
 
@@ -182,6 +186,8 @@ class DatabaseUpkeep:
             duties.add("column cache")
         if cluster.lost and not all(is_repaired(local, cluster.cluster_id) for local in replicas):
             duties.add("edge repair")
+        if summary.expires and led and led[0].group == info.partitions.groups[0]:
+            duties.add("expiry")
         return duties
 
     def _is_large(self, info: DatabaseInfo, turn: int, replica: Replica) -> bool:

@@ -36,7 +36,12 @@ from cluster_core.common.ports import (
     Transport,
 )
 from cluster_core.common.reports.deployment import Setting
-from cluster_core.common.reports.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
+from cluster_core.common.reports.metrics import (
+    ColumnCacheMetrics,
+    ExpiryMetrics,
+    LockMetrics,
+    SearchMetrics,
+)
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.supervision import Supervisor
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
@@ -387,6 +392,7 @@ class Subsystems(ABC):
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
         self.lock_metrics = LockMetrics()
+        self.expiry_metrics = ExpiryMetrics()
         self.databases = OpenDatabases(self, self.router, self.database_catalog)
         self.default = self.databases.default
         self.rpc.on_unhandled = self.databases.open_for

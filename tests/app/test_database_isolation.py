@@ -319,6 +319,7 @@ ARGUMENTS = {
     Kind.BOOLEAN: "true",
     Kind.LIST: "[]",
     Kind.MAP: "{}",
+    Kind.DURATION: "duration('P1D')",
 }
 
 

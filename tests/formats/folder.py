@@ -117,6 +117,7 @@ async def write_all(node: KotobaCluster) -> None:
         await node.execute_cypher(statement)
     await node.declare_index("Person", "name")
     await node.declare_index("Person", "name", unique=True)
+    await node.declare_index("Person", "seen")
     await node.declare_index("Seat", "row", "number", unique=True)
     ada, *others = [
         (await node.execute_operation(CreateNode(("Person",), {"name": name}))).digest
@@ -151,6 +152,7 @@ async def write_all(node: KotobaCluster) -> None:
         await asyncio.sleep(0.01)
     seat = MergeNode(label=SEAT.label, key=SEAT.key, properties={"free": True})
     await node.execute_operation(seat)
+    await node.execute_cypher("CALL kotoba.expiry.set('index_Person_seen', duration('PT30M'))")
     await _write_in_segments(node)
     with patch.object(IntentResolver, "finish_later"):  # its intents stay
         await node.execute_transaction(
@@ -213,6 +215,7 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
         "blocks": await _rows(node, Blocks(cids=blocks)),
         "changes": changes,
         "indexes": await _indexes(node),
+        "expiry": (await node.execute_cypher("CALL kotoba.expiry.list() YIELD name, after")).rows,
         "keys": await node.keys(),
         "privileges": (await node.execute_cypher("SHOW USER ada PRIVILEGES AS COMMANDS")).rows,
         "asked again": await ask_again(node),

@@ -95,6 +95,8 @@ async def live(world: World) -> None:
     await world.nodes[0].ask(_violate_a_constraint)
     await world.nodes[0].ask(_drop_a_search_index)
     await world.nodes[0].ask(_drop_a_uniqueness_constraint)
+    for node in world.nodes[:2]:  # at least one is not the leader that it asks
+        await node.ask(_set_an_expiry_policy)
     await _not_leading(world).ask(_create_and_drop_a_database)
     await _back_up(world)
     await _follow_piece_by_piece(world)
@@ -412,6 +414,17 @@ async def _drop_a_uniqueness_constraint(cluster: KotobaCluster) -> None:
     """The drop asks all servers whether their partitions still serve lookups by the key."""
     await cluster.execute_cypher("CREATE CONSTRAINT codes FOR (c:City) REQUIRE c.code IS UNIQUE")
     await cluster.execute_cypher("DROP CONSTRAINT codes")
+
+
+async def _set_an_expiry_policy(cluster: KotobaCluster) -> None:
+    for statement in (
+        "CREATE INDEX sessions FOR (s:Session) ON (s.seen)",
+        "CALL db.awaitIndex('sessions')",
+        "CALL kotoba.expiry.set('sessions', duration('P1D'))",
+        "CALL kotoba.expiry.list()",
+        "DROP INDEX sessions",
+    ):
+        await cluster.execute_cypher(statement)
 
 
 async def _follow_piece_by_piece(world: World) -> None:

@@ -261,3 +261,33 @@ tests:
           - {labels: '{alertname="KotobaTaskFailing"}', value: 1}
       - expr: *firing
         eval_time: 30m
+
+  - name: expiry falls behind, and catches up
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'kotoba_expiry_overdue_seconds{instance="a"}', values: 60x9 900x39 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="KotobaExpiryBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 55m
+
+  - name: an expiry policy fails until its cause is removed
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'kotoba_expiry_failing_policies{instance="a"}', values: 0x9 1x39 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="KotobaExpiryBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 55m

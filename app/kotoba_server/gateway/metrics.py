@@ -335,6 +335,7 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
         dict(measures.store_bytes),
     )
     yield from _lock_metrics(measures.locks)
+    yield from _expiry_metrics(measures)
     yield from _memory_metrics(measures.memory)
     yield from _load_metrics(measures)
     yield from _column_cache_metrics(measures.columns)
@@ -360,6 +361,22 @@ def _lock_metrics(locks: LockMetrics) -> Iterator[Metric]:
         "kotoba_lock_holders_passed",
         "Transactions that lost their locks to a waiter; see lock_waits.",
         locks.passed,
+    )
+
+
+def _expiry_metrics(server: ServerMetrics) -> Iterator[Metric]:
+    yield _counter(
+        "kotoba_expiry_deleted", "Elements that expiry policies deleted.", server.expiry.deleted
+    )
+    yield _gauge(
+        "kotoba_expiry_overdue_seconds",
+        "Time for which the oldest element that this server has yet to delete has been due.",
+        max((policy.overdue_ms for policy in server.expiry_policies), default=0) / 1000,
+    )
+    yield _gauge(
+        "kotoba_expiry_failing_policies",
+        "Expiry policies whose last sweep failed, or skipped an element.",
+        sum(policy.error is not None for policy in server.expiry_policies),
     )
 
 

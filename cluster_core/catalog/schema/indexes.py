@@ -60,6 +60,7 @@ from cluster_core.search.text.config import require_analyzer
 from cluster_core.storage import keys
 
 __all__ = [
+    "APPLIED_POLL_S",
     "LAST_INDEX_STATE",
     "IndexTable",
     "declare_in",
@@ -495,7 +496,12 @@ def declare_in(
         return ()
     declared = tuple(
         msgspec.structs.replace(
-            one, id=index, state=IndexState.BUILDING, since=draft.timestamp, bulk_claims=False
+            one,
+            id=index,
+            state=IndexState.BUILDING,
+            since=draft.timestamp,
+            bulk_claims=False,
+            expires_after_ms=None,
         )
         for index, one in enumerate(new, _next_id(draft, evaluation, len(new)))
     )

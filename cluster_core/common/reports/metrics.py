@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+import msgspec
+
 from cluster_core.common.reports.status import BackupJobStatus, PartitionsStatus, TaskStatus
 
 __all__ = [
@@ -14,6 +16,8 @@ __all__ = [
     "ColumnCacheMetrics",
     "DatabaseMetrics",
     "Durations",
+    "ExpiryMetrics",
+    "ExpiryStatus",
     "LockMetrics",
     "MemoryMetrics",
     "SearchMetrics",
@@ -105,6 +109,26 @@ class LockMetrics:
 
 
 @dataclass(slots=True)
+class ExpiryMetrics:
+    """The work of this server's sweepers, in all databases."""
+
+    deleted: int = 0
+
+
+class ExpiryStatus(msgspec.Struct, array_like=True):
+    """The progress of an expiry policy, since its server began to sweep the database."""
+
+    database: str = ""
+    name: str = ""
+    last_run_ms: int | None = None
+    deleted: int = 0
+    overdue_ms: int = 0
+    """The time for which the oldest remaining element had been due when it was last read."""
+    is_behind: bool = False
+    error: str | None = None
+
+
+@dataclass(slots=True)
 class SnapshotMetrics:
     """The snapshot rounds that this server has run, and the grants that it has missed."""
 
@@ -172,3 +196,6 @@ class ServerMetrics(NamedTuple):
     snapshots: SnapshotMetrics = SnapshotMetrics()
     background_s: Sequence[tuple[str, float, float]] = ()
     """Each kind of background work, with the time that it has run and that it has waited."""
+    expiry: ExpiryMetrics = ExpiryMetrics()
+    expiry_policies: Sequence[ExpiryStatus] = ()
+    """The policies of the databases that this server sweeps."""

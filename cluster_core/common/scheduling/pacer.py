@@ -33,6 +33,7 @@ Work = Literal[
     "batches",
     "cache_builds",
     "consistency_checks",
+    "expiry",
     "garbage_collection",
     "index_builds",
     "record_expiry",

@@ -19,6 +19,9 @@ INERT_USERS: Final = 12
 ROLE_RULES: Final = 12
 """``UserRole.rules`` and ``impersonates``, which an older server would ignore and drop."""
 
+EXPIRY: Final = 12
+"""``IndexDefinition.expires_after_ms``, which an older server would ignore."""
+
 CLAIMS: Final = 11
 """Leaders hold claims (``txn/claims/``), and validate only the used parts of a node."""
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from copy import copy
 from typing import Any, Final
 
 import msgspec
@@ -90,6 +91,7 @@ class Writes:
     ) -> None:
         self.merges = merges
         self._format1 = format1
+        self._is_paced = False
         self.processed = 0
         self.failures: Final = Counter(dict.fromkeys(_WATCHED, 0))
         """Failure counts by error code."""
@@ -250,7 +252,7 @@ class Writes:
         others. One with claims is always admitted, since the others may be waiting for it.
         """
         count = min(item.operation_count(), self._limits.transaction_operations_max)
-        admitted = self._enter(count, is_forced=bool(item.owner))
+        admitted = self._enter(count, is_paced=self._is_paced, is_forced=bool(item.owner))
         try:
             result = await self._delivery.transaction(
                 item, deadline, self._limits.timeout_ms / 1000
@@ -264,6 +266,12 @@ class Writes:
             admitted.end()
         self.processed += item.operation_count()
         return result
+
+    def paced(self) -> Writes:
+        """Return a view for background statements, which the pacer must not take for clients'."""
+        view = copy(self)
+        view._is_paced = True
+        return view
 
     def partition_here(self) -> int | None:
         """Return a partition led here, for new vertices that should be co-located."""

@@ -11,11 +11,12 @@ from typing import Final
 
 from cluster_core.common.cypher_names import backticked
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
+from cluster_core.cypher.expiry import instant
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records
 from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
-from cluster_core.graph.model.temporal.types import DAY_NS, DateTime
+from cluster_core.graph.model.temporal.types import DateTime
 
 __all__ = [
     "SHOWN",
@@ -97,7 +98,7 @@ def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
 
 
 def _instant(epoch_ms: int | None) -> DateTime | None:
-    return None if epoch_ms is None else DateTime(*divmod(epoch_ms * 1_000_000, DAY_NS), 0)
+    return None if epoch_ms is None else instant(epoch_ms)
 
 
 _Columns = dict[str, tuple[Kind, Callable[[Index], Datum]]]

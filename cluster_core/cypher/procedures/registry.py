@@ -9,6 +9,7 @@ from cluster_core.cypher.functions.apoc import aggregates as apoc_aggregates
 from cluster_core.cypher.procedures import (
     administration,
     database,
+    expiry,
     indexes,
     schema,
     search,
@@ -32,6 +33,7 @@ from cluster_core.cypher.procedures.apoc import (
     refactor,
     rewire,
     trees,
+    ttl,
     type_properties,
 )
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
@@ -49,13 +51,13 @@ PROCEDURES: Final[dict[str, Procedure]] = {
         *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         *(atomic, dijkstra, dynamic, export, load, nodes, rewire, trees, type_properties),
-        *(algo, cdc, gds),
+        *(algo, cdc, expiry, gds, ttl),
     )
     for procedure in subject.TABLE
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
     function.name.lower(): with_least_privilege(function)
-    for subject in (apoc_schema, cypher_literals, dynamic, nodes, gds)
+    for subject in (apoc_schema, cypher_literals, dynamic, nodes, gds, ttl)
     for function in subject.FUNCTIONS
 }
 """Functions that read the graph or the schema. They have to wait, so they run as procedures."""

@@ -28,7 +28,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -40,9 +40,11 @@ from cluster_core.graph.model.values import Value
 from cluster_core.storage import keys
 
 __all__ = [
+    "EXPIRY_MS_MAX",
     "NO_INDEXES",
     "PRESENT",
     "VALUE_BYTES_MAX",
+    "ExpiryMs",
     "IndexDefinition",
     "IndexState",
     "Indexes",
@@ -55,6 +57,7 @@ __all__ = [
     "entry_changes",
     "entry_keys",
     "entry_value",
+    "has_expiry",
     "has_node_keys",
     "has_rule",
     "indexed_by",
@@ -78,6 +81,9 @@ VALUE_BYTES_MAX: Final = 512
 """Maximum length of a value's key in an entry. Longer values are truncated, and compared against
 the record.
 """
+
+EXPIRY_MS_MAX: Final = 365_250 * 86_400_000
+ExpiryMs = Annotated[int, msgspec.Meta(ge=0, le=EXPIRY_MS_MAX)]
 
 IndexedBy = str | tuple[str, ...]
 """The property of an index, or the properties of a composite one."""
@@ -138,6 +144,8 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     search: SearchSchema | None = None
     still_enforced: bool = False
     """In a partition, a DROPPING unique index that refuses lookups but that writes still obey."""
+    expires_after_ms: ExpiryMs | None = None
+    """The expiry policy (``catalog/schema/expiry_policies.py``). Only the meta group's counts."""
 
 
 _BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
@@ -150,10 +158,19 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 
 
 def encode_definition(index: IndexDefinition) -> bytes:
-    """Encode a definition, without the fields from ``kind`` on if they all have their defaults."""
+    """Encode a definition, without the fields from ``kind`` on if they all have their defaults.
+
+    Without a policy, the bytes are those of older releases, which compare hashes of them.
+    """
     fields = msgspec.structs.astuple(index)
     is_basic = fields[_BASIC_FIELDS:] == _DEFAULTS[_BASIC_FIELDS:]
+    if index.expires_after_ms is None:
+        fields = fields[:-1]
     return _encode(fields[:_BASIC_FIELDS] if is_basic else fields)
+
+
+def has_expiry(index: IndexDefinition) -> bool:
+    return index.expires_after_ms is not None and index.state is IndexState.READY
 
 
 def has_node_keys(index: IndexDefinition) -> bool:

@@ -31,7 +31,7 @@ from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.common.versioning import levels
 from cluster_core.errors import BackupDamaged, InvalidRequest
-from cluster_core.graph.indexes.definitions import SearchSchema
+from cluster_core.graph.indexes.definitions import ExpiryMs, SearchSchema
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.graph.model.cid import cid_text, parse_cid
@@ -66,6 +66,7 @@ _Hex = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 _Name = Annotated[str, Meta(pattern=r"^[^\x00]+\Z", max_length=4096)]
 _OptionalName = Annotated[str, Meta(pattern=r"^[^\x00]*\Z", max_length=4096)]
 _Count = Annotated[int, Meta(ge=0)]
+_Policies = tuple[tuple[str, ExpiryMs], ...]
 
 
 class Span(msgspec.Struct, array_like=True, frozen=True):
@@ -164,6 +165,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     recorded_level: int = levels.UNRECORDED
     history: History | None = None
     """Missing before cluster version 11."""
+    expiry: _Policies = ()
+    """The expiry policies, as index names and milliseconds. A restore only reports them."""
 
     @property
     def level(self) -> int:
@@ -244,6 +247,9 @@ class _ExtendedFile(_JobFile, kw_only=True):
     history_sha256: str | UnsetType = UNSET
     uids_sha256: str | UnsetType = UNSET
     """They also ignore ``User.uid``, which the other hashes therefore omit."""
+    expiry: dict[str, _Policies] | UnsetType = UNSET
+    """By database. They ignore this too."""
+    expiry_sha256: str | UnsetType = UNSET
 
 
 class _ManifestFile(_ExtendedFile):
@@ -306,7 +312,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
         backup.accounts = manifest.accounts
         backup.accounts_sha256 = _seal_of_field(_as_sealed(manifest.accounts))
     backup.sha256 = _seal(backup)
-    return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
+    return _written_with_extensions(backup, manifest)
 
 
 def _encode_with_parts(manifest: Manifest) -> bytes:
@@ -329,7 +335,13 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
         format_, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
     backup.sha256 = _seal_with_parts(backup)
-    return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
+    return _written_with_extensions(backup, manifest)
+
+
+def _written_with_extensions(backup: _ExtendedFile, manifest: Manifest) -> bytes:
+    expiry = {part.database: part.expiry for part in manifest.contents if part.expiry}
+    level, history = manifest.recorded_level, manifest.history
+    return _written(_extended(backup, level, history, manifest.accounts, expiry))
 
 
 def _extended(
@@ -337,6 +349,7 @@ def _extended(
     level: int = levels.UNRECORDED,
     history: History | dict[str, Any] | None = None,
     accounts: Accounts = NO_ACCOUNTS,
+    expiry: dict[str, _Policies] | None = None,
 ) -> _ExtendedFile:
     uids = {user.name: user.uid for user in accounts.users if user.uid}
     return replace(
@@ -346,12 +359,15 @@ def _extended(
         history=msgspec.to_builtins(history) or UNSET,
         history_sha256=_seal_of_field(history or UNSET),
         uids_sha256=_seal_of_field(uids or UNSET),
+        expiry=expiry or UNSET,
+        expiry_sha256=_seal_of_field(expiry or UNSET),
     )
 
 
 def _extensions_of(backup: _ExtendedFile, accounts: Accounts) -> tuple[int, History | None]:
     level, history = backup.level or levels.UNRECORDED, backup.history or None
-    _require(_extended(backup, level, history, accounts) == backup, "its hash does not match")
+    expected = _extended(backup, level, history, accounts, backup.expiry or None)
+    _require(expected == backup, "its hash does not match")
     return level, _read(msgspec.json.encode(history), History) if history else None
 
 
@@ -379,31 +395,31 @@ def _decode_plain(backup: _ManifestFile) -> Manifest:
     sealed = UNSET if backup.accounts is UNSET else _as_sealed(accounts)
     seals = _seal(backup), _seal_of_field(sealed)
     _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
-    part = _contents(backup.cluster, backup)
+    part = _contents(backup, backup, DEFAULT_NAME)
     return combined(part.span, [part], backup.api_keys, accounts, *_extensions_of(backup, accounts))
 
 
 def _decode_with_parts(backup: _FileWithParts) -> Manifest:
     _require(backup.sha256 == _seal_with_parts(backup), "its hash does not match")
     span = _span(backup.cluster, backup)
-    parts = [
-        replace(_contents(backup.cluster, part), database=part.database) for part in backup.parts
-    ]
+    parts = [_contents(backup, part, part.database) for part in backup.parts]
     _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
     extensions = _extensions_of(backup, backup.accounts)
     return combined(span, parts, backup.api_keys, backup.accounts, *extensions)
 
 
-def _contents(cluster: str, part: _ManifestFile | _Part) -> Manifest:
+def _contents(backup: _ExtendedFile, part: _ManifestFile | _Part, database: str) -> Manifest:
     _require(len(part.sums) == part.partition_count, "it contradicts itself")
     return Manifest(
-        span=_span(cluster, part),
+        span=_span(backup.cluster, part),
+        database=database,
         partition_count=part.partition_count,
         pages=tuple(parse_cid(page, "pages") for page in part.pages),
         sums=tuple(int(total, 16) for total in part.sums),
         rows=part.rows,
         size=part.bytes,
         indexes=part.indexes,
+        expiry=(backup.expiry or {}).get(database, ()),
     )
 
 

@@ -8,12 +8,18 @@ from cluster_core.catalog import journal
 from cluster_core.catalog.credentials import ApiKey
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
+from cluster_core.graph.indexes.definitions import (
+    IndexDefinition,
+    IndexState,
+    has_expiry,
+    is_constraint,
+    name_of,
+)
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, IndexLife, Span
 from cluster_core.jobs.backup.sources import Part
 from cluster_core.replication.evaluation import Evaluation
 
-__all__ = ["archived_indexes", "archived_key", "history_of"]
+__all__ = ["archived_expiry", "archived_indexes", "archived_key", "history_of"]
 
 
 def archived_indexes(catalog: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
@@ -23,6 +29,11 @@ def archived_indexes(catalog: Evaluation, upto: Timestamp) -> tuple[ArchivedInde
         for index in catalog.definitions.values()
         if (since := _in_effect_since(index, 0)) is not None and since <= upto
     )
+
+
+def archived_expiry(catalog: Evaluation) -> tuple[tuple[str, int], ...]:
+    indexes = filter(has_expiry, catalog.definitions.values())
+    return tuple((name_of(index), index.expires_after_ms or 0) for index in indexes)
 
 
 def archived_key(key: ApiKey) -> ArchivedKey:

@@ -38,7 +38,12 @@ from cluster_core.jobs.archive.manifests import Manifest, Span, combined
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
-from cluster_core.jobs.backup.definitions import archived_indexes, archived_key, history_of
+from cluster_core.jobs.backup.definitions import (
+    archived_expiry,
+    archived_indexes,
+    archived_key,
+    history_of,
+)
 from cluster_core.jobs.backup.job_table import JobTable, PartitionProgress
 from cluster_core.jobs.backup.jobs import Backup, BackupJob
 from cluster_core.jobs.backup.pins import Pins, collected
@@ -311,6 +316,7 @@ def _manifest_of(part: Part, copied: list[PartitionProgress], catalog: Evaluatio
         rows=sum(partition.rows for partition in copied),
         size=sum(partition.size for partition in copied),
         indexes=archived_indexes(catalog, part.upto),
+        expiry=archived_expiry(catalog),
     )
 
 

@@ -104,6 +104,8 @@ def _indexes(
 
     A unique index is rebuilt under a new id above ``highest``. Partitions may have rolled back to
     different times, so a vertex may lack its key, or a key may belong to a missing vertex.
+
+    Expiry policies end, because their removal, or renewals of elements, may have been lost.
     """
     known = {one.id: one for one in built} | {one.id: one for one in declared}
     dropped = {one.id for one in (*declared, *built) if one.state >= IndexState.DROPPING}
@@ -117,4 +119,4 @@ def _indexes(
             yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)
         stays = is_wanted and not one.unique
         state = IndexState.BUILDING if stays else IndexState.DROPPING
-        yield msgspec.structs.replace(one, state=state, still_enforced=False)
+        yield msgspec.structs.replace(one, state=state, still_enforced=False, expires_after_ms=None)

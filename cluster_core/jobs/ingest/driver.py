@@ -23,6 +23,7 @@ from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
+from cluster_core.catalog.schema.expiry_policies import set_policies_in
 from cluster_core.catalog.schema.indexes import declare_in, drop_in
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import Ticker
@@ -323,6 +324,8 @@ class IngestDriver:
             draft.enter(mode.filled(draft.timestamp))
         else:
             draft.enter(mode.restored((job.as_of, draft.timestamp)))
+        if not job.initial:  # a policy of the empty database would delete what was recovered
+            set_policies_in(draft, evaluation, ())
         for index in job.tally.duplicates:  # a normal backfill reports the offending entities
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)

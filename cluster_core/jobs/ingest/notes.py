@@ -20,11 +20,12 @@ from cluster_core.catalog.credentials import (
     Credentials,
     User,
 )
-from cluster_core.common.cypher_names import backticked
+from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.temporal.types import Duration
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.ingest.point_in_time import Revoked
 
@@ -35,6 +36,7 @@ __all__ = [
     "of_credentials",
     "of_damage",
     "of_denials",
+    "of_expiry",
     "of_indexes",
     "of_level",
     "of_revocations",
@@ -64,6 +66,15 @@ def of_indexes(
 def of_building(constraints: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
     for fact in map(partial(_index_fact, database), constraints):
         yield RestoreNote(f"{fact.subject} was still being built, and is not restored", fact.add)
+
+
+def of_expiry(policies: Iterable[tuple[str, int]], database: str) -> Iterator[RestoreNote]:
+    for index, after_ms in policies:
+        yield RestoreNote(
+            f"the expiry policy {index} of the database {database} is off, so that it deletes "
+            "no restored data",
+            _cypher(expiry_command(index, str(Duration(nanos=after_ms * 10**6))), database),
+        )
 
 
 def of_credentials(before: Credentials, after: Credentials, span: Span) -> Iterator[RestoreNote]:

@@ -38,6 +38,7 @@ from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     is_extended_constraint,
+    name_of,
     target_of,
 )
 from cluster_core.jobs.archive.chains import Chain
@@ -385,10 +386,13 @@ def _accounts_around(chain: Chain) -> list[Accounts]:
 
 def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:
     """``chain`` has the parts of one database, which is restored as ``name``."""
+    last = chain.backups[-1]
+    restored = set(map(name_of, indexes_at(last, chain.as_of)))
+    of_expiry = notes.of_expiry((policy for policy in last.expiry if policy[0] in restored), name)
     if (enclosing := _enclosing(chain)) is None:
-        return list(notes.of_building(building_at(chain.backups[-1], chain.as_of), name))
+        return [*of_expiry, *notes.of_building(building_at(last, chain.as_of), name)]
     before, after = (indexes_at(part, part.span.upto) for part in enclosing)
-    return list(notes.of_indexes(before, after, name, enclosing[1].span))
+    return [*of_expiry, *notes.of_indexes(before, after, name, enclosing[1].span)]
 
 
 def _enclosing(chain: Chain) -> tuple[Manifest, Manifest] | None:

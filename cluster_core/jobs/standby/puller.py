@@ -16,10 +16,12 @@ from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
+from cluster_core.catalog.schema.expiry_policies import policies_of, set_policies_in
 from cluster_core.catalog.schema.indexes import declare_in, drop_in, require_kinds
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.common.versioning.versions import EXPIRY
 from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, target_of
 from cluster_core.graph.model.value_gates import check_storable_blocks
@@ -72,15 +74,22 @@ class WindowPuller:
         self._span = SPAN_MIN
         self._matched = b""
         """The digest of the primary's indexes, once they are all ready here."""
+        self._omits_policies = False
+        """True if the primary has expiry policies that the cluster version has kept out."""
         self._knows_indexes = False
         """True if the state's log indexes cover all writes. An index backfill resets this."""
 
     def has_indexes(self, digest: bytes) -> bool:
         """True if these indexes of the primary are ready here, and readers wait for them."""
-        return self._knows_indexes and self._matched == digest
+        return self._knows_indexes and self._matched == digest and not self._may_add_policies()
+
+    def _may_add_policies(self) -> bool:
+        return self._omits_policies and self._partitions.cluster_version() >= EXPIRY
 
     async def step(self, standby_state: StandbyState) -> bool:
         """Pull and confirm one window. Returns False if index definitions had to change first."""
+        if self._may_add_policies():
+            self._matched = b""
         began, turn = asyncio.get_running_loop().time(), self._meta.mode().turn
         renews = self._link.is_renewal_due()
         answer = await self._link.ask(
@@ -201,6 +210,7 @@ class WindowPuller:
                 standby_state, lambda *seen: _with_indexes(wanted, *seen)
             )
             return False
+        await self._match_policies(standby_state, own, wanted)
         building = [one for one in own if one.state is IndexState.BUILDING]
         if building:
             self._knows_indexes = False
@@ -212,6 +222,20 @@ class WindowPuller:
         else:
             self._matched = answer.indexes_digest
         return not building
+
+    async def _match_policies(
+        self, standby_state: StandbyState, own: list[IndexDefinition], wanted: list[IndexDefinition]
+    ) -> None:
+        def with_policies(
+            state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
+            set_policies_in(draft, evaluation, wanted)
+            return state
+
+        differ = policies_of(own) != policies_of(wanted)
+        self._omits_policies = differ and self._partitions.cluster_version() < EXPIRY
+        if differ and not self._omits_policies:
+            await self._standby_states.go_on(standby_state, with_policies)
 
 
 def _next_span(span: int, *, was_much: bool, window: Window) -> int:

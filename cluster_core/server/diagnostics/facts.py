@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple, TypedDict
 
 import msgspec
 
+from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import IndexAdvice
 from cluster_core.common.reports.status import (
     BackupJobStatus,
@@ -66,6 +67,7 @@ Code = Literal[
     "rebalancing_paused",
     "index_conflicted",
     "index_missing",
+    "expiry_behind",
     "restore_waits",
     "restoring",
     "restore_unprotected",
@@ -159,6 +161,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     is_column_cache_too_small: bool = False
     search_indexes_too_large: int = 0
     shortages: list[Shortage] = []
+    late_expiries: list[ExpiryStatus] = []
 
 
 class PartitionFacts(NamedTuple):

@@ -16,6 +16,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
+from copy import copy
+from dataclasses import replace
 from enum import Enum, auto
 from math import inf
 from typing import Final, Literal, assert_never
@@ -89,7 +91,7 @@ class Claimants:
         metrics: LockMetrics,
     ) -> None:
         self.router: Final = router
-        self.limits: Final = limits
+        self.limits = limits
         self.metrics: Final = metrics
         self.leader: Final = ClaimLeader(router, limits)
         self.running: Final[dict[int, Claimant]] = {}
@@ -99,6 +101,12 @@ class Claimants:
         self._numbers = numbers
         router.rpc.serve(PROBE, self._serve_probe)
         router.rpc.serve(REVOKED, self._serve_revoked)
+
+    def without_preemption(self) -> Claimants:
+        """Return a view whose transactions wait for every holder, whatever ``lock_waits`` is."""
+        view = copy(self)
+        view.limits = replace(self.limits, lock_waits="hold")
+        return view
 
     def begin(self, number: int | None = None, *, relies_on_locks: bool = False) -> Claimant:
         """Register a transaction until :meth:`Claimant.end`. ``number`` is cluster-wide."""

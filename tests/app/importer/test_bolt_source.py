@@ -124,6 +124,13 @@ def test_the_listings_of_neo4j_4_4_become_current_statements():
     assert schema.omitted == schema.remarks == []
 
 
+def test_the_index_of_apoc_ttl_comes_with_the_command_that_starts_expiry():
+    indexes = [row("old", "RANGE", labelsOrTypes=["TTL"], properties=["ttl"])]
+    schema = read_schema(Listings({"SHOW INDEXES YIELD *": indexes, "SHOW CONSTRAINTS": []}))
+    (remark,) = schema.remarks
+    assert remark.endswith('CALL kotoba.expiry.set("old", duration("PT0S"))')
+
+
 def test_a_source_without_show_commands_is_read_by_its_procedures():
     exists = "CONSTRAINT ON ( l:L ) ASSERT exists(l.p)"
     known = {

@@ -12,6 +12,7 @@ import pytest
 import typer
 from msgspec.structs import replace as changed
 
+from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import IndexAdvice
 from cluster_core.common.reports.status import (
     DamageStatus,
@@ -418,6 +419,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         with_report("node1", surroundings=Surroundings(query_log_problem="permission denied")),
         [("critical", "query_log_failed", "node1 cannot write its query log")],
+    ),
+    (
+        with_report("node1", late_expiries=[ExpiryStatus("shop", "carts", error="too large")]),
+        [("warning", "expiry_behind", "the expiry policy carts of database shop cannot delete")],
     ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (

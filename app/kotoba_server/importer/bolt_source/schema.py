@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from neo4j.exceptions import DriverError, Neo4jError
 
-from cluster_core.common.cypher_names import backticked
+from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.kinds import normalized_config
 from kotoba_server.command_errors import CommandFailed
@@ -152,6 +152,9 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
     else:
         target = f"{_pattern(row)} ON ({_properties(row)})"
     statement = f"CREATE {kind} INDEX $name IF NOT EXISTS FOR {target}"
+    if _scope(row) == ("RANGE", True, {"TTL"}, {"ttl"}):
+        command = expiry_command(_name(row), "PT0S")
+        remarks.append(f"the expiry of :TTL nodes, if APOC deleted them; to start it: {command}")
     if kind not in ("FULLTEXT", "VECTOR"):
         return Definition("index", _name(row), statement, _scope(row))
     statement += " OPTIONS {indexConfig: $config}"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+from cluster_core.catalog.schema.expiry_policies import ExpiryPolicies
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock
@@ -67,6 +68,7 @@ class StatementContext:
     named_graphs: NamedGraphs
     feed: Feed
     reports: StatementReports
+    expiry: ExpiryPolicies
     speculation: Speculation = field(default_factory=Speculation)
     contention: Contention = field(default_factory=Contention)
     policy: ReadPolicy | None = None

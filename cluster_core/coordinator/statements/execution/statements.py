@@ -30,6 +30,7 @@ from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.expiry import Sweeper
 from cluster_core.coordinator.statements.execution.fragment_server import serve_fragment
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
@@ -78,6 +79,7 @@ class Statements:
         self._admission = admission
         self._notifier = Notifier(context)
         self.columns = context.columns
+        self.sweeper = partial(Sweeper, context)
         self.serve_fragment = partial(serve_fragment, context)
 
     @cached_property

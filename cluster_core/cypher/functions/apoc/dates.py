@@ -24,7 +24,7 @@ from cluster_core.graph.model.temporal import (
 )
 from cluster_core.graph.model.temporal.types import offset_text, split
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "unit_ms"]
 
 _MILLISECOND_NS: Final = 10**6
 _UNITS_MS: Final = {
@@ -105,14 +105,14 @@ def _convert_format(text: str, current: str, wanted: str = "yyyy-MM-dd") -> str 
     return _text_of(_pattern(current).parse(text).parts(), wanted) if text else None
 
 
-def _unit_ms(unit: str | None) -> int:
+def unit_ms(unit: str | None) -> int:
     if (size := _UNITS_MS.get((unit or "ms")[:20].lower())) is None:
         raise ValueError("the unit must be 'ms', 's', 'm', 'h' or 'd'")
     return size
 
 
 def _convert(time: int, unit: str | None, wanted: str | None) -> int:
-    return integer(split(time * _unit_ms(unit), _unit_ms(wanted))[0])
+    return integer(split(time * unit_ms(unit), unit_ms(wanted))[0])
 
 
 def _add(time: int, unit: str | None, amount: int, amount_unit: str | None) -> int:
@@ -120,7 +120,7 @@ def _add(time: int, unit: str | None, amount: int, amount_unit: str | None) -> i
 
 
 def _at(time: int, unit: str | None, timezone: str | None) -> DateTime:
-    return zoned(time * _unit_ms(unit) * _MILLISECOND_NS, zone_of(timezone or "UTC"))
+    return zoned(time * unit_ms(unit) * _MILLISECOND_NS, zone_of(timezone or "UTC"))
 
 
 def _format_time(

@@ -133,10 +133,12 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
     wanted = {_subject(index): index for index in listed}
     existing = [index for index in await store.indexes() if index.label]
     declared = set(map(_subject, existing))
-    actions = [
-        (index, "DROPPED" if drops and _subject(index) not in wanted else "KEPT")
+    kept = {
+        index.id
         for index in existing
-    ]
+        if not drops or _subject(index) in wanted or index.expires_after_ms is not None
+    }
+    actions = [(index, "KEPT" if index.id in kept else "DROPPED") for index in existing]
     actions += [(wanted[subject], "CREATED") for subject in wanted if subject not in declared]
     if any(index.is_constraint and action != "KEPT" for index, action in actions):
         store.authorize(Requirements(("constraint",)))

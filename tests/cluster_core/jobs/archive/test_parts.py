@@ -60,6 +60,18 @@ def test_a_manifest_is_valid_without_its_level_as_earlier_releases_see_it(manife
     assert {part.level for part in (earlier, *earlier.contents)} == {implied}
 
 
+@pytest.mark.parametrize("database", ["neo4j", "shop"])
+def test_expiry_policies_have_their_own_hash_since_earlier_releases_ignore_them(database):
+    part = replace(listed(None, 10), database=database, expiry=(("sessions", 0),))
+    content = encode_manifest(combined(part.span, [part]))
+    assert decode_manifest(content).contents[0].expiry == part.expiry
+    with pytest.raises(BackupDamaged):
+        decode_manifest(content.replace(b"sessions", b"accounts"))
+    fields = json.loads(content)
+    del fields["expiry"], fields["expiry_sha256"]
+    assert fields == json.loads(encode_manifest(backup(None, 10, database)))
+
+
 @pytest.mark.parametrize("manifest", [HISTORY[0], HISTORY[2]])
 def test_the_hashes_that_earlier_releases_check_omit_the_uids_of_users(manifest):
     user = User("ada", PasswordHash(1, bytes(16), bytes(32)), uid="user::1")

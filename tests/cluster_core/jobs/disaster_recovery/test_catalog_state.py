@@ -38,6 +38,13 @@ def carried(declared: list[IndexDefinition], built: list[IndexDefinition]) -> di
     return {one.id: one.state for one in found}
 
 
+def test_an_expiry_policy_ends() -> None:
+    expiring = IndexDefinition(1, "Session", "seen", IndexState.READY, 1, expires_after_ms=0)
+    key = keys.index_definition(META_GROUP, 1)
+    after = dict(carried_over([(key, encode_definition(expiring))], NEW, {0: [expiring]}))
+    assert decode_definition(after[key]).expires_after_ms is None
+
+
 def test_members_and_tables_are_reset_and_other_catalog_state_is_kept() -> None:
     other = keys.state(META_GROUP, b"api-keys")
     before = [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.types import name_of
 from cluster_core.coordinator.statements.execution.schema import build_progress
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
@@ -73,3 +74,11 @@ class StoreSchema(StoreCacheAccess):
                 else Effects(indexes_removed=1)
             )
         return was_there
+
+    async def set_expiry(self, index: Index, after_ms: int | None) -> None:
+        self._begin_side_effect()
+        await self._context.expiry.change(index.id, after_ms, self.snapshot_reader.deadline)
+
+    async def expiry_statuses(self) -> dict[int, ExpiryStatus]:
+        self._begin_unrepeatable()
+        return await self._context.expiry.statuses(self.snapshot_reader.deadline)

@@ -13,7 +13,7 @@ from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
-from cluster_core.cypher.notifications import lost_privileges, unreachable_servers
+from cluster_core.cypher.notifications import Notification, lost_privileges, unreachable_servers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest
@@ -38,6 +38,9 @@ class StoreServices(StoreBase):
         self._begin_side_effect()
         nonce = self._context.random.randbytes(8).hex()
         await self._context.csv_files.write(name, chunks, nonce)
+
+    def warn(self, warning: Notification) -> None:
+        self.warning = warning
 
     def deployment(self) -> Deployment:
         return self._context.deployment

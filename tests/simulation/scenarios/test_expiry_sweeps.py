@@ -1,0 +1,140 @@
+"""Tests on one server what a sweep reads, skips and reports."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.coordinator.statements.execution import expiry
+from cluster_core.storage import keys
+from cluster_core.storage.dead_spans import SkippingScan
+from tests.simulation.checks.invariants.view import Views
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.database_backups import Site
+from tests.simulation.schedules.expiry import CONFIG, HOUR_MS, Sessions
+from tests.simulation.schedules.steps import held
+
+pytestmark = pytest.mark.slow
+
+LABELS = pytest.mark.parametrize("label", ["Session", "VISIT"])
+STATUS = (
+    "CALL kotoba.expiry.list() YIELD deleted, overdue, error RETURN deleted, overdue.hours, error"
+)
+
+
+def play_sweeps(scenario, label="Session", **limits):
+    async def with_sessions(world):
+        sessions = Sessions(await Site(world).start(), label)
+        await sessions.index()
+        await scenario(sessions, world.nodes[0])
+
+    replication = replace(CONFIG.replication, history_retention_ms=10_000)
+    config = replace(CONFIG, limits=replace(CONFIG.limits, **limits), replication=replication)
+    play(0, with_sessions, nodes=1, config=config)
+
+
+async def expiry_issues(server):
+    issues = await server.ask(KotobaCluster.issues)
+    return [issue.summary for issue in issues if issue.code == "expiry_behind"]
+
+
+@LABELS
+def test_a_sweep_with_nothing_due_reads_no_entry(monkeypatch, label):
+    fetch, run, pairs, reads = SkippingScan.fetch, expiry.Sweeper._run, [], []
+
+    def counting_fetch(scan):
+        pairs.extend(fetched := fetch(scan))
+        return fetched
+
+    async def counting_run(*arguments):
+        pairs.clear()
+        result = await run(*arguments)
+        reads.append((result.scanned, len(pairs)))
+        return result
+
+    async def scenario(sessions, server):
+        await sessions.add(*range(100), age_ms=0)
+        await sessions.add(*range(100, 300))
+        await sessions.expire_after(HOUR_MS)
+        for wait_s in (4, 14):  # before and after garbage collection
+            await sessions.require(*range(100), after_s=wait_s)
+            reads.clear()
+            await asyncio.sleep(1)
+            assert set(reads) == {(0, 0)}
+        views = Views(sessions.site.world)()
+        assert sum(len(list(view.table(keys.PROPERTY))) for view in views) == 100
+
+    monkeypatch.setattr(SkippingScan, "fetch", counting_fetch)
+    monkeypatch.setattr(expiry.Sweeper, "_run", counting_run)
+    play_sweeps(scenario, label)
+
+
+def test_other_types_and_a_namesake_relationship_never_expire():
+    async def scenario(sessions, server):
+        await sessions.run(
+            "UNWIND ['1', date('2001'), localdatetime('2001'), [1], true, 0.0 / 0, null] AS seen "
+            "CREATE (:Session {id: 0, seen: seen})-[:Session {seen: 1}]->()"
+        )
+        await sessions.run("UNWIND [1.5, -1.0 / 0] AS seen CREATE (:Session {seen: seen})")
+        await sessions.expire_after(0)
+        await sessions.require(*[0] * 7)
+        assert await sessions.run("MATCH ()-[r]->() RETURN count(r)") == [[7]]
+
+    play_sweeps(scenario)
+
+
+@pytest.mark.full
+@LABELS
+def test_a_backlog_beyond_the_limits_of_a_statement_is_deleted_at_full_speed(label):
+    async def scenario(sessions, server):
+        for first in range(0, 8_000, 400):
+            await sessions.add(*range(first, first + 400, 2))
+        await sessions.expire_after(HOUR_MS)
+        requests = (pacer := server.founded.host.pacer).requests
+        await asyncio.sleep(5)
+        assert pacer.requests == requests, "the sweeper counts as a client"
+        assert await sessions.run(STATUS) == [[4_000, 0, None]]
+
+    play_sweeps(scenario, label, query_scanned_max=3_500, expiry_interval_ms=60_000)
+
+
+def test_an_element_that_cannot_be_deleted_is_skipped_and_reported():
+    async def scenario(sessions, server):
+        await sessions.add(*range(12))
+        ((hub,),) = await sessions.run(
+            "MATCH (s:Session {id: 4}) "
+            "FOREACH (n IN range(1, 9) | CREATE (s)-[:VISIT {seen: 0}]->()) "
+            "RETURN elementId(s)"
+        )
+        await sessions.expire_after(HOUR_MS)
+        await sessions.require(4)
+        ((deleted, hours, error),) = await sessions.run(STATUS)
+        assert (deleted, hours) == (11, 1)
+        assert f"{hub}: A node has more than 4 relationships" in error
+        assert len(await expiry_issues(server)) == 1
+        sessions.invariant.after_ms["VISIT"] = 0
+        await sessions.run("MATCH ()-[r]->() WITH r LIMIT 7 DELETE r")
+        await sessions.require()
+        assert await sessions.run(STATUS) == [[12, 0, None]]
+        assert not await expiry_issues(server)
+
+    play_sweeps(scenario, detach_edges_max=4)
+
+
+def test_a_long_backlog_is_an_issue_until_it_is_deleted(monkeypatch):
+    async def scenario(sessions, server):
+        await sessions.add(0, 2, 4)
+        with held(expiry.Sweeper, "_delete") as calls:
+            await sessions.expire_after(HOUR_MS)
+            await asyncio.sleep(3)
+            calls[0].set()
+            await asyncio.sleep(1)
+            (summary,) = await expiry_issues(server)
+            assert summary == "the expiry policy Session of database neo4j is 60 minutes behind"
+        await sessions.require()
+        assert not await expiry_issues(server)
+
+    monkeypatch.setattr(expiry, "PAGE_MAX", 1)
+    monkeypatch.setattr(expiry, "BEHIND_S", 2)
+    play_sweeps(scenario)
