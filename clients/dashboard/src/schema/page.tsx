@@ -14,6 +14,7 @@ import { nodesStatement, relationshipsStatement } from "../query/examples.js";
 import { ask } from "../query/run.js";
 import { OWN } from "../statements/own.js";
 import { propertyKeys } from "./catalog.js";
+import { PolicyRow, usePolicies } from "./expiry.js";
 
 /** A row of `SHOW INDEXES` or `SHOW CONSTRAINTS`. */
 interface Declaration {
@@ -38,6 +39,7 @@ const SAMPLED_MAX = 50;
 export function SchemaPage() {
   const schema = useSignal<Schema | undefined>(undefined);
   const error = useSignal("");
+  const policies = usePolicies().value;
   const selected = useSignal<string | undefined>(undefined);
   const drawing = useComputed(() => {
     const { nodes = [], relationships = [] } = schema.value ?? {};
@@ -68,6 +70,13 @@ export function SchemaPage() {
         <Names title="Labels" counts={nodeLabels.value} isType={false} />
         <Names title="Relationship types" counts={edgeLabels.value} isType />
         <Declarations title="Indexes" rows={schema.value?.indexes} />
+        {policies.length > 0 && (
+          <Section title="Expiry" count={policies.length}>
+            {policies.map((policy) => (
+              <PolicyRow key={policy.name} {...policy} />
+            ))}
+          </Section>
+        )}
         <Declarations title="Constraints" rows={schema.value?.constraints} />
       </div>
     </div>
