@@ -478,6 +478,10 @@ class Writes(Protocol):
         """Return the counters of the statement's uncommitted operations so far, likewise."""
         ...
 
+    def has_changes(self) -> bool:
+        """Return True if any statement of the transaction has changed an element."""
+        ...
+
 
 class Batching(Protocol):
     """The inner transactions of ``CALL { … } IN TRANSACTIONS``."""

@@ -68,6 +68,10 @@ async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Re
     if index.state != "ready":
         raise argument_error(f"the index `{name}` is not online yet: CALL db.awaitIndexes() first")
     deletes_more = index.expires_after_ms is None or after_ms < index.expires_after_ms
+    if deletes_more and call.store.has_changes():
+        raise argument_error(
+            "a policy acts at once, on the committed values: commit this transaction's writes first"
+        )
     if not option(config, "deleteExisting", Kind.BOOLEAN, False) and deletes_more:
         due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
         await _require_nothing_due(call, due)

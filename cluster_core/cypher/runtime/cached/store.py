@@ -150,6 +150,7 @@ class CachedStore:
     lock = _forwarded(Store.lock)
     delete = _forwarded(Store.delete)
     counters = _forwarded(Store.counters)
+    has_changes = _forwarded(Store.has_changes)
 
     start_batch = _forwarded(Store.start_batch)
     renew = _forwarded(Store.renew)

@@ -53,6 +53,19 @@ async def test_a_due_value_is_refused_and_shown_as_a_date(run):
     assert (await run(LIST)).rows == []
 
 
+@pytest.mark.parametrize("isolation", ["serializable", "read-committed"])
+async def test_uncommitted_values_cannot_justify_a_policy(run, isolation):
+    await run("CREATE (:TTL {ttl: timestamp() / 1000})")
+    convert, command = "MATCH (n:TTL) SET n.ttl = n.ttl * 1000", expiry_command("ttl", "P1D")
+    with pytest.raises(CypherError, match="writes first"):
+        await run(f"{convert} WITH count(*) AS converted {command}")
+    transaction = run.__self__.begin_cypher(isolation=isolation)
+    await transaction.run(convert)
+    with pytest.raises(CypherError, match="writes first"):
+        await transaction.run(command)
+    assert (await run(LIST)).rows == []
+
+
 async def test_only_a_shorter_duration_is_checked_again(run):
     await run(expiry_command("ttl", "P2D"))
     await run(f"CREATE (:TTL {{ttl: 0}}) WITH 1 AS row {expiry_command('ttl', 'P2D')}")

@@ -66,6 +66,9 @@ class StoreWrites(StoreReads):
     def counters(self) -> dict[str, int]:
         return asdict(self.changes.operations)
 
+    def has_changes(self) -> bool:
+        return bool(self.changes.touched)
+
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
         catalog = self._context.indexes
