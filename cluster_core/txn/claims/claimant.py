@@ -92,6 +92,8 @@ class Claimants:
     ) -> None:
         self.router: Final = router
         self.limits = limits
+        self.wait_s_max: float | None = None
+        """A request fails once it has been blocked for so long, even before its deadline."""
         self.metrics: Final = metrics
         self.leader: Final = ClaimLeader(router, limits)
         self.running: Final[dict[int, Claimant]] = {}
@@ -102,10 +104,10 @@ class Claimants:
         router.rpc.serve(PROBE, self._serve_probe)
         router.rpc.serve(REVOKED, self._serve_revoked)
 
-    def without_preemption(self) -> Claimants:
-        """Return a view whose transactions wait for every holder, whatever ``lock_waits`` is."""
+    def without_preemption(self, wait_s_max: float) -> Claimants:
+        """Return a view whose transactions give way to any holder, whatever ``lock_waits`` is."""
         view = copy(self)
-        view.limits = replace(self.limits, lock_waits="hold")
+        view.limits, view.wait_s_max = replace(self.limits, lock_waits="hold"), wait_s_max
         return view
 
     def begin(self, number: int | None = None, *, relies_on_locks: bool = False) -> Claimant:
@@ -383,7 +385,9 @@ class Claimant:
             poll_s = min(2 * poll_s, POLL_S_MAX)
             match decision := await self._probe_and_decide(patience):
                 case Wait():
-                    pass
+                    wait_s_max = self._claimants.wait_s_max
+                    if wait_s_max is not None and now() - self._waiting_since >= wait_s_max:
+                        raise self._timed_out()
                 case Preempt(holders):
                     preempts = holders
                 case Requeue(cycle):

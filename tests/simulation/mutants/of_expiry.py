@@ -52,7 +52,7 @@ def expires_by_the_machine_clock(patch: pytest.MonkeyPatch) -> None:
 
 def expires_past_a_lock(patch: pytest.MonkeyPatch) -> None:
     """A batch takes the locks of an idle transaction."""
-    patch.setattr(Claimants, "without_preemption", lambda self: self)
+    patch.setattr(Claimants, "without_preemption", lambda self, wait_s_max: self)
 
 
 def expires_restored_data(patch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from cluster_core.storage.dead_spans import SkippingScan
 from tests.simulation.checks.invariants.view import Views
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.database_backups import Site
-from tests.simulation.schedules.expiry import CONFIG, HOUR_MS, Sessions
+from tests.simulation.schedules.expiry import CONFIG, HOUR_MS, LEVELS, Sessions
 from tests.simulation.schedules.steps import held
 
 pytestmark = pytest.mark.slow
@@ -120,6 +120,40 @@ def test_an_element_that_cannot_be_deleted_is_skipped_and_reported():
         assert not await expiry_issues(server)
 
     play_sweeps(scenario, detach_edges_max=4)
+
+
+@pytest.mark.full
+@LABELS
+def test_locked_elements_do_not_hold_up_the_others(label):
+    async def scenario(sessions, server):
+        await sessions.add(*range(8))
+        renewals = asyncio.gather(
+            *(sessions.renew(server, id_, "read-committed", idle_s=20) for id_ in (0, 2))
+        )
+        await asyncio.sleep(1)
+        await sessions.expire_after(HOUR_MS)
+        await sessions.require(0, 2, after_s=9)
+        await renewals
+        await sessions.require(0, 2)
+        assert await sessions.run(STATUS) == [[6, 0, None]]
+
+    play_sweeps(scenario, label)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("level", LEVELS)
+def test_a_hub_that_is_renewed_during_its_batch_keeps_its_relationships(level):
+    async def scenario(sessions, server):
+        await sessions.add(0)
+        await sessions.run("MATCH (s) FOREACH (n IN range(1, 9) | CREATE (s)-[:VISIT]->())")
+        with held(expiry.Sweeper, "_confirm") as calls:
+            await sessions.expire_after(HOUR_MS)
+            await sessions.site.world.until(calls.__len__, 10, "a batch begins")
+            await sessions.renew(server, 0, level)
+        await sessions.require(0)
+        assert await sessions.run("MATCH ()-[r]->() RETURN count(r)") == [[9]]
+
+    play_sweeps(scenario, transaction_detach_edges_max=4)
 
 
 def test_a_long_backlog_is_an_issue_until_it_is_deleted(monkeypatch):

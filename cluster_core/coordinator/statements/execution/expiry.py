@@ -55,6 +55,8 @@ PACED_DIVISOR: Final = 5
 """Pages and batches are so much smaller beside clients, whose requests may wait for a step."""
 BATCH_TIMEOUT_MS: Final = 10_000
 """A slower batch is halved. A single element gets the timeout of a statement."""
+LOCK_WAIT_S: Final = 0.5
+"""A batch that is blocked for longer is halved too, since all policies wait behind it."""
 SKIPPED_MAX: Final = 100
 """A policy's sweep ends when so many elements could not be deleted."""
 BEHIND_S: Final = 300
@@ -126,7 +128,7 @@ class Sweeper:
     def __init__(
         self, context: StatementContext, wall: VerifiedWallClock, metrics: ExpiryMetrics
     ) -> None:
-        claimants = context.claimants.without_preemption()
+        claimants = context.claimants.without_preemption(LOCK_WAIT_S)
         self._context = replace(
             context, claimants=claimants, limits=claimants.limits, writes=context.writes.paced()
         )
