@@ -88,6 +88,9 @@ class Delegator:
         self._contended_at = self._shared_at = -math.inf
         self._stretch_s = 0.0
         """How much longer than usual the holds of the last shared round were."""
+        self._near_until: dict[NodeId, float] = {}
+        """A slow runner counts as near while it shares rounds. If the stretch alone decided, a
+        second runner with shorter holds would put it out of reach, and both would keep running."""
         self._avoided_until: dict[NodeId, float] = {}
         self._heard_at = 0.0
         """When the wait began, or the last round of the runner arrived."""
@@ -124,6 +127,7 @@ class Delegator:
             self._avoided_until.pop(peer, None)
             if self._stretch_s > 0:  # a round trip may then be unknown, or inflated by load
                 self._round_trips.setdefault(peer, self._stretch_s)
+                self._near_until[peer] = moment + self._stretch_s
 
     @property
     def is_runner_alive(self) -> bool:
@@ -142,7 +146,8 @@ class Delegator:
         near = [
             peer
             for peer, seconds in self._round_trips.items()
-            if seconds <= reach_s and moment >= avoided.get(peer, 0)
+            if (seconds <= reach_s or moment < self._near_until.get(peer, 0))
+            and moment >= avoided.get(peer, 0)
         ]
         runner = min(self._router.rpc.peers.intersection(near), default=own)
         return runner if runner < own else None
@@ -209,6 +214,7 @@ class Delegator:
     def _forget(self, peer: NodeId) -> None:
         """Avoid ``peer`` until it has responded quickly to a round."""
         self._round_trips.pop(peer, None)
+        self._near_until.pop(peer, None)
         self._announced.pop(peer, None)
 
     def _wake(self) -> None:
