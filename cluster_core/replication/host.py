@@ -25,7 +25,7 @@ from cluster_core.replication.failover import Failover
 from cluster_core.replication.flush_loop import FlushLoop
 from cluster_core.replication.replica import Replica
 
-__all__ = ["Heard", "ReplicationHost"]
+__all__ = ["Heard", "ReplicationHost", "slack_for"]
 
 LATE_TICKS: Final = 5
 LATENESS_S_MAX: Final = 0.15
@@ -35,6 +35,11 @@ SLACK_TURNS: Final = 16
 """An exchange between servers waits for a core about so many times."""
 
 Heard = tuple[Collection[ReplicaId], Collection[ReplicaId], bool]
+
+
+def slack_for(lateness_s: float) -> float:
+    """Return how much longer an exchange may take while timers fire so late."""
+    return SLACK_TURNS * max(lateness_s - USUAL_LATENESS_S, 0.0)
 
 
 class ReplicationHost(FlushLoop):
@@ -157,7 +162,7 @@ class ReplicationHost(FlushLoop):
             self.delays.add(late_s := await ticks.next())
             recent.append(min(late_s, LATENESS_S_MAX))
             lateness_s = (sum(recent) - max(recent)) / (LATE_TICKS - 1)
-            self.slack_s = SLACK_TURNS * max(lateness_s - USUAL_LATENESS_S, 0.0)
+            self.slack_s = slack_for(lateness_s)
             self._tick(asyncio.get_running_loop().time())
 
     def _tick(self, now: float) -> None:

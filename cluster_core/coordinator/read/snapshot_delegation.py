@@ -32,6 +32,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_responder import RoundRequest
 from cluster_core.coordinator.read.snapshot_runner import HOLD_S, PATIENCE_S, Outcome
+from cluster_core.replication.host import slack_for
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 
@@ -163,7 +164,8 @@ class Delegator:
             self._router.rpc.tell(runner, "snapshot.ticket", _encode(last))
         loop = asyncio.get_running_loop()
         began = self._heard_at = loop.time()
-        self._timer = loop.call_later(GRANT_TIMEOUT_S, self._look, runner, began, round_s)
+        due = began + GRANT_TIMEOUT_S
+        self._timer = loop.call_at(due, self._look, runner, began, round_s, due)
         self._runner, self._waiting = runner, loop.create_future()
         try:
             await self._waiting
@@ -171,12 +173,19 @@ class Delegator:
             self._timer.cancel()
             self._runner = self._waiting = None
 
-    def _look(self, runner: NodeId, began: float, round_s: float) -> None:
+    def _look(self, runner: NodeId, began: float, round_s: float, due: float) -> None:
+        """Give up on a silent runner, or look again.
+
+        The host needs several ticks to notice an overload, by when every server would have left
+        the runner. Until then, the lateness of this timer stands in for its slack.
+        """
+        slack_s = self._router.host.slack_s
         silence_s = GRANT_TIMEOUT_S + GRANT_TIMEOUT_ROUNDS * round_s + self._stretch_s
-        silence_s = min(silence_s, PATIENCE_S) + self._router.host.slack_s
+        silence_s += max(slack_for(now() - due) - slack_s, 0.0)
+        silence_s = min(silence_s, PATIENCE_S) + slack_s
         end, loop = min(self._heard_at + silence_s, began + GRANT_S_MAX), asyncio.get_running_loop()
         if end - loop.time() > _TIMER_S:
-            self._timer = loop.call_at(end, self._look, runner, began, round_s)
+            self._timer = loop.call_at(end, self._look, runner, began, round_s, end)
         else:
             self._give_up(runner)
 
