@@ -34,7 +34,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.mutants")
     parser.add_argument("names", nargs="*")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
-    parser.add_argument("--quick", action="store_true", help="only those of the CI gate")
+    parser.add_argument("--quick", action="store_true", help="only those of about a second")
     parser.add_argument("--list", action="store_true", help="print the rules and run nothing")
     options = parser.parse_args()
     chosen = wanted(options.names, quick=options.quick)

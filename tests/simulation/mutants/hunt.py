@@ -83,7 +83,7 @@ class Mutant:
     within: int = 40
     """One of so many seeds, starting at ``first``, must detect the mutant."""
     quick: bool = True
-    """True if the CI gate tests it. With its control run, it takes about a CPU second at most."""
+    """True if ``--quick`` runs it. With its control run, it takes about a CPU second at most."""
 
     def __post_init__(self) -> None:
         if self.checker in UNSPECIFIC and not self.message:

@@ -13,12 +13,8 @@ from tests.simulation.mutants.hunt import Mutant, hunt
 pytestmark = [*BROKEN_RUNS]
 
 
-def case(mutant: Mutant):
-    return pytest.param(mutant, id=mutant.name, marks=[] if mutant.quick else [pytest.mark.full])
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("mutant", [case(mutant) for mutant in CATALOGUE])
+@pytest.mark.full
+@pytest.mark.parametrize("mutant", CATALOGUE, ids=lambda mutant: mutant.name)
 def test_each_mutant_is_detected_by_its_checker(mutant: Mutant) -> None:
     assert hunt(mutant).checker == mutant.checker
 
