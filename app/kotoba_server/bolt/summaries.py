@@ -64,9 +64,8 @@ def summary_of(
     if stats:
         summary["stats"] = stats if version < _WITH_FLAGS else {**stats, f"contains-{flag}": True}
     if result.plan is not None:
-        root = _operator(result.plan, is_root=True) | {
-            "operatorType": "ProduceResults"
-        }  # tools test for it
+        root = _operator(result.plan, is_root=True)
+        root["operatorType"] = "ProduceResults"  # tools test for it
         summary["plan" if result.plan.rows is None else "profile"] = root
     return summary | _notification_metadata(_outcome(result), notifications, version)
 
