@@ -78,6 +78,7 @@ class Neo4jQuery(_Model):
     )
     tx_metadata: Annotated[
         _Object | None,
+        WrapValidator(_unless_invalid),
         Field(
             description="Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the "
             "isolation level: `serializable` or `read-committed`."
