@@ -13,6 +13,7 @@ import pytest
 
 from pytest_kotoba import Servers
 from tests.documents import COMMAND_S, ROOT, blocks_of
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -152,3 +153,15 @@ def test_variables_keep_it_open_and_its_rows_in_order(monkeypatch):
         database.cypher("CREATE USER ada SET PASSWORD 'battery staple'")
         database.cypher("UNWIND range(0, 9) AS i CREATE ({i: i})")
         assert database.cypher("MATCH (n) RETURN n.i AS i") == [{"i": i} for i in range(10)]
+
+
+@pytest.mark.full
+def test_a_variable_shortens_the_pause_between_expiry_sweeps(monkeypatch):
+    monkeypatch.setenv("KOTOBA_EXPIRY_INTERVAL_MS", "100")
+    with closing(Servers()) as servers, servers.database() as database:
+        database.cypher("CREATE INDEX codes FOR (c:Code) ON (c.sent)")
+        database.cypher("CALL db.awaitIndexes()")
+        database.cypher("CALL kotoba.expiry.set('codes', duration('PT0S'))")
+        for _ in range(2):  # the second sweep follows a whole pause
+            database.cypher("CREATE (:Code {sent: 0})")
+            eventually(lambda: not database.cypher("MATCH (c:Code) RETURN c"), 45, "expiry")

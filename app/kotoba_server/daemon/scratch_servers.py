@@ -47,6 +47,7 @@ class _Options(BaseSettings):
 
     stay_open: bool = False
     row_order: Literal["any", "created"] = "any"
+    expiry_interval_ms: int = LimitConfig().expiry_interval_ms
 
 
 def _folder(variable: str) -> str | None:
@@ -60,7 +61,8 @@ async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, st
         folder=_folder("KOTOBA_IMPORT_DIR"), export_folder=_folder("KOTOBA_EXPORT_DIR")
     )
     options = load_settings(_Options, {})
-    keys, limits = KeyConfig(stay_open=options.stay_open), LimitConfig(row_order=options.row_order)
+    keys = KeyConfig(stay_open=options.stay_open)
+    limits = LimitConfig(row_order=options.row_order, expiry_interval_ms=options.expiry_interval_ms)
     config = ClusterConfig(partition_count=1, imports=files, keys=keys, limits=limits)
     cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
     transport.app = gateway = create_app(cluster)
