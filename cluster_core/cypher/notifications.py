@@ -24,6 +24,7 @@ __all__ = [
     "Review",
     "gql_status_of",
     "lost_privileges",
+    "never_expiring",
     "notification_of",
     "unknown_name",
     "unreachable_servers",
@@ -255,9 +256,9 @@ _LOST_PRIVILEGES: Final = _Kind(
 )
 _NO_EXPIRY: Final = _Kind(
     "Neo.ClientNotification.Procedure.ProcedureWarning",
-    "The node will not expire.",
+    "Some elements will not expire.",
     "01000",
-    "warn: no expiry policy",
+    "warn: no expiry",
 )
 NO_EXPIRY_POLICY: Final = Notification(
     _NO_EXPIRY.code,
@@ -284,6 +285,15 @@ _ABSENCE: Final = {
     "type": "No relationship has the type",
     "key": "No node or relationship has the property",
 }
+
+
+def never_expiring(key: str, types: str) -> Notification:
+    """Build the warning about an expiry policy on values that are not instants."""
+    description = (
+        f"Some values of `{key}` are {types}, which never expire. "
+        "Store zoned datetimes, or milliseconds since 1970."
+    )
+    return replace(NO_EXPIRY_POLICY, description=description)
 
 
 def unknown_name(name: Name, text: str, start: int) -> Notification:

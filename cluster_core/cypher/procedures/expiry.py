@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.expiry import DueElements, epoch_ms, instant
+from cluster_core.cypher.notifications import never_expiring
 from cluster_core.cypher.procedures.arguments import option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Index
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.errors import TooLarge
 from cluster_core.graph.indexes.definitions import EXPIRY_MS_MAX
-from cluster_core.graph.model.temporal.types import DAY_NS, DateTime, Duration
+from cluster_core.graph.model.temporal.types import DAY_NS, Date, DateTime, Duration, LocalDateTime
 
 __all__ = ["TABLE"]
+
+_YEAR_10000_DAY: Final = 2_932_897
+_NEVER_DUE: Final[dict[str, Datum]] = {
+    "strings": "\U0010ffff",
+    "dates": Date(_YEAR_10000_DAY),
+    "local datetimes": LocalDateTime(_YEAR_10000_DAY, 0),
+}
+"""An upper bound for each type that is easily mistaken for an instant."""
 
 
 async def _index_to_change(call: Invocation, name: Datum) -> Index:
@@ -58,6 +69,17 @@ async def _require_nothing_due(call: Invocation, due: DueElements) -> None:
             )
 
 
+async def _warn_of_other_types(call: Invocation, due: DueElements) -> None:
+    """Seek one value in each type's range of the index. Those ranges are normally empty."""
+    program = await call.prepare(due.search(1) if due.for_relationships else due.oldest())
+    for types, bound in _NEVER_DUE.items():
+        with suppress(TooLarge):  # The range has more entries than a statement may read.
+            if not (await call.run(program, call.store, {"cutoff": bound}, stream=False)).rows:
+                continue
+        call.store.warn(never_expiring(due.key, types))
+        return
+
+
 async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Records:
     index = await _index_to_change(call, name)
     after_ms = _milliseconds(present(after, "after"))
@@ -72,9 +94,10 @@ async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Re
         raise argument_error(
             "a policy acts at once, on the committed values: commit this transaction's writes first"
         )
+    due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
     if not option(config, "deleteExisting", Kind.BOOLEAN, False) and deletes_more:
-        due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
         await _require_nothing_due(call, due)
+    await _warn_of_other_types(call, due)
     await call.store.set_expiry(index, after_ms)
     return []
 

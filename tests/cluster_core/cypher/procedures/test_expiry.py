@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.cypher.errors import CypherError
 from tests.cluster_core.single_node import single_node
@@ -99,3 +99,32 @@ async def test_apoc_marks_a_node_and_warns_without_a_policy(run):
     for arguments in ("n, 1, 'weeks'", "n, null, 's'", "null, 1, 's'", f"n, {2**62}, 'd'"):
         with pytest.raises(CypherError):
             await run(mark(f"expireIn({arguments})", "1"))
+
+
+@pytest.mark.parametrize("pattern", ["(e:Event)", "()-[e:EVENT]->()"])
+async def test_a_value_that_never_expires_causes_a_warning(run, pattern):
+    await run(f"CREATE INDEX events FOR {pattern} ON (e.at)")
+    await run("CALL db.awaitIndexes()")
+    await run(f"UNWIND [timestamp(), datetime()] AS at CREATE {pattern} SET e.at = at")
+    command = expiry_command("events", "P1D")
+    assert not (await run(command)).notifications
+    for value, types in {
+        "localdatetime()": "local datetimes",
+        "date('9999-12-31')": "dates",
+        "toString(datetime())": "strings",
+    }.items():
+        await run(f"CREATE {pattern} SET e.at = {value}")
+        (warning,) = (await run(command)).notifications
+        assert f"`at` are {types}, which never expire" in warning.description
+
+
+async def test_the_search_for_such_values_does_not_fail_on_a_large_index():
+    config = ClusterConfig(partition_count=1, limits=LimitConfig(query_scanned_max=100))
+    async with single_node(config) as server:
+        run = server.execute_cypher
+        await run("CREATE INDEX events FOR ()-[e:EVENT]->() ON (e.at)")
+        await run("CALL db.awaitIndexes()")
+        await run("UNWIND range(1, 200) AS i CREATE ()-[:EVENT {at: date()}]->()")
+        (warning,) = (await run(expiry_command("events", "P1D"))).notifications
+        assert "are dates" in warning.description
+        assert (await run(LIST)).rows == [["events", "P1D"]]
