@@ -27,8 +27,22 @@ __all__ = [
 _Body = TypeVar("_Body", bound=Callable[..., object])
 
 
+class _Element:
+    """Gives ``element["name"]`` and ``"name" in element``, as in Neo4j's driver."""
+
+    __slots__ = ()
+    __iter__ = None  # Python would otherwise iterate with element[0], element[1], ...
+    properties: Mapping[str, Any]
+
+    def __getitem__(self, key: str) -> Any:
+        return self.properties[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self.properties
+
+
 @dataclass(frozen=True, slots=True)
-class Node:
+class Node(_Element):
     """A read-only copy of a node. Copies with the same ``element_id`` are equal."""
 
     element_id: str
@@ -37,7 +51,7 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True)
-class Relationship:
+class Relationship(_Element):
     """A read-only copy of a relationship. Copies with the same ``element_id`` are equal."""
 
     element_id: str
@@ -59,16 +73,24 @@ class Transaction(Protocol):
     """The first argument of a procedure: the caller's transaction, with the caller's privileges."""
 
     def run(
-        self, statement: str, parameters: Mapping[str, Any] | None = None
+        self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
     ) -> list[dict[str, Any]]:
         """Run a statement, and return its rows. Its failure fails the call, even if caught."""
         ...
 
 
-def function(body: _Body, /) -> _Body:
+@overload
+def function(body: _Body, /) -> _Body: ...
+@overload
+def function() -> Callable[[_Body], _Body]: ...
+def function(body: _Body | None = None, /) -> _Body | Callable[[_Body], _Body]:
     """Declare a Cypher function, which computes a value from its arguments alone."""
-    vars(body)["_kotoba_mode"] = "function"
-    return body
+
+    def declare(declared: _Body) -> _Body:
+        vars(declared)["_kotoba_mode"] = "function"
+        return declared
+
+    return declare if body is None else declare(body)
 
 
 @overload

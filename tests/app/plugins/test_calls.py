@@ -16,6 +16,8 @@ VALUES = """[true, -9223372036854775808, 0.1, 1.0 / 0, 'é😀', {a: [1, {b: 2}]
     datetime('2020-10-25T02:30:00.123456789+01:00[Europe/Berlin]'), duration('P1M-2DT0.000000003S'),
     point({x: 1, y: 2}), point({longitude: 1, latitude: 2, height: 3}), a, r, p, [{key: p}]]"""
 ANSWERS = {
+    "CALL lab.keywords()": [[1, 2]],
+    "CREATE (n {x: 1}) RETURN lab.lookup(n, 'x')": [[1, True, False]],
     "RETURN [lab.scale(2), LAB.Scale(2, 0.5), lab.scale(null)]": [[4.0, 1.0, None]],
     "RETURN toString(lab.tomorrow(date('2024-02-28')))": ["2024-02-29"],
     "RETURN reduce(s = 1, x IN [y IN [1, 2] | lab.scale(y)] | lab.scale(s, x))": [8.0],
@@ -35,6 +37,7 @@ ANSWERS = {
     "CREATE (n {x: 0}) WITH n UNWIND range(1, 99) AS i SET n.x = lab.same(n).x + 1 "
     "RETURN max(n.x)": [99],
     "UNWIND [1, 2, 1] AS i MERGE (n:M {id: lab.scale(i)}) RETURN count(DISTINCT n)": [2],
+    "CREATE ()-[r:S {x: 2}]->() RETURN lab.lookup(r, 'x')": [[2, True, False]],
     "CREATE (n {x: 1}) DELETE n RETURN lab.keys(n)": [[]],
     "RETURN lab.keys(lab.same(apoc.create.vNode(['V'], {v: 1})))": [["v"]],
     "CALL lab.naturals() YIELD value RETURN lab.scale(value) SKIP 2500 LIMIT 1": [5000.0],

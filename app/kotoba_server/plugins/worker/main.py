@@ -128,7 +128,7 @@ class _Call:
         return Page(results, is_last=True)
 
     def run(
-        self, statement: str, parameters: Mapping[str, Any] | None = None
+        self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
     ) -> list[dict[str, Any]]:
         session = self._session
         is_current = session.running is self and not self.is_closed
@@ -137,7 +137,7 @@ class _Call:
         if not isinstance(statement, str) or not isinstance(parameters, Mapping | None):
             raise TypeError("run() takes a string and a mapping of parameters")
         location = session.loader.innermost(traceback.walk_stack(inspect.currentframe()))
-        values = bounded(to_cypher(parameters or {}))
+        values = bounded(to_cypher({**(parameters or {}), **named}))
         session.send(protocol.Run(to_cypher(statement), values, location))
         rows = session.serve(self)
         if self.is_closed:

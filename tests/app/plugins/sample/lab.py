@@ -117,3 +117,13 @@ def write(tx: Transaction, statements: list[str], parameters: dict | None = None
     for statement in statements:
         with suppress(BaseException):
             tx.run(statement, parameters)
+
+
+@function()
+def lookup(element: Any, key: str) -> list:
+    return [element[key], key in element, "absent" in element]
+
+
+@procedure
+def keywords(tx: Transaction) -> Iterator[Item]:
+    yield Item(tx.run("RETURN [$x, $y] AS pair", {"x": 0, "y": 2}, x=1)[0]["pair"])
