@@ -7,14 +7,14 @@ memory limit and privileges apply, those of a restricted user too, and only writ
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import aclosing, contextmanager, suppress
 from itertools import count
 from typing import Final
 from weakref import WeakKeyDictionary
 
 from cluster_core.common.scheduling.scheduler import lose_priority
-from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.cypher.errors import CypherError, ProcedureCallFailed
 from cluster_core.cypher.procedures import Invocation, Pages, Procedure, Records
 from cluster_core.cypher.procedures.apoc.dynamic import inside, results
 from cluster_core.cypher.procedures.signatures import built_in
@@ -117,13 +117,23 @@ class _Proxy:
         self, call: Invocation, codec: Codec, worker: PluginProcess, number: int, run: Run
     ) -> None:
         call.keep(size := weight(run.parameters))
-        with inside(self._failed_at(run.location)):
+        with inside(self._failed_at(run.location)), self._suggesting_writes():
             async with aclosing(results(call, run.statement, run.parameters)) as parts:
                 async for part in parts:
                     async with aclosing(codec.pages(part.rows)) as pages:
                         async for rows in pages:
                             await worker.send(Rows(number, list(part.columns), rows))
         call.keep(-size)
+
+    @contextmanager
+    def _suggesting_writes(self) -> Iterator[None]:
+        """Name the option that this procedure lacks, unless a nested procedure was refused."""
+        try:
+            yield
+        except CypherError as error:
+            if error.detail.endswith(f" {self._name}() cannot write, or read files"):
+                error.detail += ": declare it with @procedure(writes=True)"
+            raise
 
     def _failed_at(self, location: str) -> str:
         return f"{self._name}() failed at {location or self._location}"

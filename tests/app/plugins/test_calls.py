@@ -75,7 +75,8 @@ ERRORS = {
     "CALL lab.scale(1)": "it is a function",
     "CALL lab.read(null)": "`statement` cannot be null",
     "CALL lab.read('RETURN x')": f"{line_of('reads')}: in the inner statement",
-    "CALL lab.read('CREATE ()')": "cannot write",
+    "CALL lab.read('CREATE ()')": "cannot write, or read files: declare it with "
+    "@procedure(writes=True)",
     "CALL lab.read('USE other MATCH (n) RETURN n')": "another database",
     "CALL lab.write(['CREATE ()', 'RETURN 1 / 0', 'CREATE ()'])": "zero",
     "WITH 'CALL lab.read($q, {q: $q})' AS q CALL lab.read(q, {q: q}) YIELD value RETURN 1": "deep",
