@@ -444,6 +444,9 @@ class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The problem that blocks replication."""
     databases: list[FollowedDatabase] | None = None
     """Each database that is or was replicated. Only ``/v1/follow`` lists them."""
+    expiry_commands: list[str] | None = None
+    """The shell commands that set the expiry policies which an unplanned promotion ended. Only
+    ``/v1/follow`` lists them."""
 
 
 class FollowedDatabase(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -3498,6 +3498,12 @@ export interface components {
              * @default []
              */
             databases?: components["schemas"]["FollowedDatabase"][];
+            /**
+             * Expiry Commands
+             * @description The shell commands that set the expiry policies which an unplanned promotion ended. Only `/v1/follow` lists them.
+             * @default []
+             */
+            expiry_commands?: string[];
         };
         /**
          * FollowRequest

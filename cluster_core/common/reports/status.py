@@ -307,6 +307,10 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     """The problem that blocks replication."""
     databases: list[DatabaseFollowStatus] = []
     """Each database that is or was replicated. Only `/v1/follow` lists them."""
+    expiry_commands: list[str] = []
+    """The shell commands that set the expiry policies which an unplanned promotion ended. Only
+    `/v1/follow` lists them.
+    """
 
 
 class UpgradeStatus(msgspec.Struct, kw_only=True):

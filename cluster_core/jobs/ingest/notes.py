@@ -40,6 +40,7 @@ __all__ = [
     "of_indexes",
     "of_level",
     "of_revocations",
+    "policy_command",
 ]
 
 NOTES_BYTES_MAX: Final = 256 << 10
@@ -73,8 +74,13 @@ def of_expiry(policies: Iterable[tuple[str, int]], database: str) -> Iterator[Re
         yield RestoreNote(
             f"the expiry policy {index} of the database {database} is off, so that it deletes "
             "no restored data",
-            _cypher(expiry_command(index, str(Duration(nanos=after_ms * 10**6))), database),
+            policy_command(database, index, after_ms),
         )
+
+
+def policy_command(database: str, index: str, after_ms: int) -> str:
+    """Return the shell command that sets an expiry policy."""
+    return _cypher(expiry_command(index, str(Duration(nanos=after_ms * 10**6))), database)
 
 
 def of_credentials(before: Credentials, after: Credentials, span: Span) -> Iterator[RestoreNote]:

@@ -19,6 +19,7 @@ from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Cred
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.schema.expiry_policies import set_policies_in
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine, OtherCluster
@@ -32,7 +33,9 @@ from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.common.versioning import levels
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound, ReadOnly
 from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.backup.definitions import archived_expiry
 from cluster_core.jobs.ingest.job import JOB, encode_job, newest_job
+from cluster_core.jobs.ingest.notes import policy_command
 from cluster_core.jobs.ingest.restores import given_up
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.databases import ClusterStateTable, OpenDatabase, OtherDatabases
@@ -243,6 +246,9 @@ class Standby:
                 for info, own in [(self._others.catalog.default, standby_state), *others]
                 if with_names
             ],
+            expiry_commands=[
+                policy_command(*policy) for policy in standby_state.ended_policies if with_names
+            ],
         )
 
     # At the leader of the meta group.
@@ -284,9 +290,23 @@ class Standby:
             standby_state = wished(before, evaluation, draft)
             if standby_state.state == "emptying":  # no history is left to keep for a standby
                 self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
+            if wish == "promote" and standby_state != before:
+                return self._end_policies(standby_state, evaluation, draft)
             return standby_state
 
         return await self.standby_states.change(changed)
+
+    def _end_policies(
+        self, promoted: StandbyState, evaluation: Evaluation, draft: Draft
+    ) -> StandbyState:
+        """End expiry in the entry that opens the databases: the lost writes may be renewals."""
+        ended: list[tuple[str, str, int]] = []
+        for info in self._others.catalog.list():
+            own = evaluation.for_database(info.id)
+            if state_in(own).is_whole:  # a partial copy is dropped
+                ended += [(info.name, index, after_ms) for index, after_ms in archived_expiry(own)]
+                set_policies_in(draft.for_database(info.id), own, ())
+        return replace(promoted, ended_policies=tuple(ended))
 
 
 def _text(timestamp: Timestamp) -> str | None:

@@ -78,6 +78,8 @@ class StandbyState(msgspec.Struct, array_like=True, frozen=True):
     """True until each database that the primary had at the start has been copied."""
     databases_problem: str = ""
     """The problem that keeps the primary's databases from being listed, created or dropped here."""
+    ended_policies: tuple[tuple[str, str, int], ...] = ()
+    """The expiry policies that an unplanned promotion ended: database, index and milliseconds."""
 
     @property
     def is_whole(self) -> bool:

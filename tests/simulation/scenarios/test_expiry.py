@@ -49,3 +49,10 @@ def test_renewals_survive_leader_changes(seed):
 @pytest.mark.parametrize("database", ["neo4j", "shop"])
 def test_a_standby_sweeps_only_after_it_takes_over(database):
     play(0, in_pair(partial(expiry.follow_and_take_over, database=database)), config=expiry.CONFIG)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("database", "is_stopped"), [("neo4j", True), ("shop", False)])
+def test_a_promotion_leaves_the_policies_off(database, is_stopped):
+    schedule = partial(expiry.promote_without_a_renewal, database=database, is_stopped=is_stopped)
+    play(0, in_pair(schedule), config=expiry.CONFIG)

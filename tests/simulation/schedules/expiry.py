@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -263,3 +264,31 @@ async def follow_and_take_over(pair: Pair, database: str = "shop") -> None:
     await copy.run("CALL kotoba.expiry.remove('Session')")
     await asyncio.sleep(3)
     assert not await source.policies()
+
+
+async def promote_without_a_renewal(pair: Pair, database: str, *, is_stopped: bool) -> None:
+    """A promoted standby deletes nothing until the operator sets its policies again."""
+    primary, standby = pair.first, pair.second
+    source = await _sessions(primary, database=database)
+    await settle(standby)
+    await insist(standby, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+    await caught_up(primary, standby)
+    await source.add(0, age_ms=HOUR_MS - 8_000)
+    copy = Sessions(Site(standby), database=database)
+    await copy.require(0)
+    assert await copy.policies() == ["Session"]
+    if is_stopped:
+        await insist(standby, KotobaCluster.stop_following)
+    await source.renew(primary.nodes[0], 0, "serializable")
+    status = await insist(standby, KotobaCluster.promote)
+    await copy.require(0, after_s=8)
+    assert not await copy.policies()
+
+    (command,) = status.expiry_commands
+    *program, statement = shlex.split(command)
+    assert program == ["kotoba", "--database", database, "cypher"]
+    await copy.renew(standby.nodes[0], 0, "serializable")
+    await copy.run(statement)
+    assert (await insist(standby, KotobaCluster.promote)).expiry_commands == [command]
+    policies = await copy.run("CALL kotoba.expiry.list() YIELD after RETURN after.milliseconds")
+    assert policies == [[HOUR_MS]], "a repeated request has ended the policy"

@@ -80,6 +80,11 @@ def _print(status: Status, *, as_json: bool) -> None:
         return
     for line in (*_status_lines(status), *_database_lines(status)):
         console().print(line, markup=False)
+    if commands := status.get("expiry_commands"):
+        console().print("the promotion turned expiry off, since renewals may be lost; to resume:")
+        for command in commands:
+            line = cluster_program() + command.removeprefix("kotoba")
+            console().print(f"  {line}", markup=False, emoji=False, soft_wrap=True)
     if status["problem"]:
         console().print(addressed(status["problem"]), style="yellow", markup=False)
 

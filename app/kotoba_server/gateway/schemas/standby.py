@@ -41,6 +41,7 @@ class Follow(ResponseModel):
     source_seen: TimestampText | None
     fenced_at: TimestampText | None
     databases: list[FollowedDatabase] = []  # noqa: RUF012 (pydantic copies it)
+    expiry_commands: list[str] = []  # noqa: RUF012
 
 
 EXAMPLES: Final[dict[str, Any]] = {
