@@ -55,11 +55,13 @@ class SnapshotChangeLog:
         return Position((await self._reader.point()).timestamp)
 
     async def earliest(self) -> Position:
+        """Skip the time without changes, or the next collection would invalidate the result."""
         since, end = self._feed.kept_since, (await self.current()).timestamp
         while since < end:  # a partition on another server may have less history
             try:
-                await self._when_closed(since + 1, partial(self._feed.gather, since, since + 1))
-                break
+                async with aclosing(self._runs(since, end)) as runs:
+                    oldest = await anext(runs, None)
+                return Position(end if oldest is None else oldest[0].timestamp - 1)
             except HistoryCollected as error:
                 since = max(since + 1, parse_timestamp(error.extra["kept_since"]))
         return Position(since)

@@ -51,6 +51,16 @@ async def history(node):
     return start, await changes(node, start)
 
 
+async def test_the_earliest_identifier_is_as_young_as_the_oldest_change():
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        ((while_empty,),) = await rows(node, "CALL db.cdc.earliest()")
+        before = await current(node)
+        await rows(node, "CREATE ()")
+        ((earliest,),) = await rows(node, "CALL db.cdc.earliest()")
+        assert earliest >= before
+        assert len(await changes(node, earliest)) == len(await changes(node, while_empty)) == 1
+
+
 async def test_events_have_states_keys_and_ends(node, history):
     ids, transactions, numbers, metadata, events = zip(*history[1], strict=True)
     kinds = [event["eventType"] + event["operation"] for event in events]
