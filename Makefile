@@ -41,6 +41,7 @@ FIRST ?= 0
 COUNT ?= 2000
 SECONDS ?= 60
 BASE ?= HEAD
+REGRESSION_SEEDS ?= --regressions
 PASSED := $(VENV)/passed
 
 .PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
@@ -213,7 +214,7 @@ sim: $(READY)
 
 # These seeds cover every mode: 8 is sharded, 10 has timed slices, 11 a tenant, and 12 an upgrade.
 sim-ci: $(READY)
-	@$(SIMULATE) --regressions --first 8 --count 6 --seconds 5
+	@$(SIMULATE) $(REGRESSION_SEEDS) --first 8 --count 6 --seconds 5
 
 sim-mutants: $(READY)
 	@$(SEEDED) -m tests.simulation.mutants

@@ -11,7 +11,7 @@ import pytest
 
 from tests.documents import ROOT
 from tests.prerequisites import PREREQUISITES, require
-from tests.tiers import GATE_PROCESS_TESTS
+from tests.tiers import FULL_TESTS, GATE_PROCESS_TESTS
 
 COLLECT = """
 import json, sys, pytest
@@ -65,6 +65,7 @@ def test_every_case_is_in_the_full_tier_and_every_other_one_is_in_the_gate(tmp_p
     cases = json.loads((tmp_path / "cases.json").read_text())
     assert {case.partition("::")[0] for case in cases} == files
     assert cases_run_by(["test-all"], cases) == cases.keys()
+    assert not [name for name in FULL_TESTS if not any(case.startswith(name) for case in cases)]
 
     steps = re.findall(r"^step .*make ([a-z -]+)&?$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
     gate = cases_run_by(" ".join(steps).split(), cases)

@@ -199,6 +199,7 @@ async def test_the_later_line_of_a_file_wins(node, folder, lines, values):
     assert await value_of(node, VALUES) == values
 
 
+@pytest.mark.full
 async def test_equal_graphs_with_different_cids_store_equal_results(node):
     random = Random(reported_seed())
     state = "MATCH (n:N) WITH n ORDER BY n.i RETURN collect([n.v, n:Marked]), collect(elementId(n))"

@@ -20,6 +20,7 @@ from tests.simulation.schedules.steps import settle
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("starts", "values"), [(TIED, [1] + [2] * 7), (ORDERED, [1] * 7 + [2])], ids=["tied", "ordered"]
 )
