@@ -28,6 +28,7 @@ from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.coordinator.statements.execution.contention import Contention
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
+from cluster_core.coordinator.statements.reads.creation_order import ReplacedNonces
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -71,6 +72,7 @@ class StatementContext:
     expiry: ExpiryPolicies
     speculation: Speculation = field(default_factory=Speculation)
     contention: Contention = field(default_factory=Contention)
+    replaced_nonces: ReplacedNonces = field(default_factory=ReplacedNonces)
     policy: ReadPolicy | None = None
     """A restricted user's transaction has a context of its own, so none of its readers, not even
     that of a retry or a batch, can omit the policy.

@@ -28,7 +28,11 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.reads.cached_owners import cached_owners
 from cluster_core.coordinator.statements.reads.cached_reads import track_log
-from cluster_core.coordinator.statements.reads.creation_order import Rank, load_ranks
+from cluster_core.coordinator.statements.reads.creation_order import (
+    Rank,
+    ReplacedNonces,
+    load_ranks,
+)
 from cluster_core.coordinator.statements.reads.index_candidates import ENTRIES_PER_MATCH, tally_for
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
@@ -532,10 +536,14 @@ class SnapshotReader:
             found += decoded
         return found
 
-    async def ranks(self, ids: Sequence[EntityId], sources: Sequence[EntityId]) -> list[Rank]:
+    async def ranks(
+        self, replaced: ReplacedNonces, ids: Sequence[EntityId], sources: Sequence[EntityId]
+    ) -> list[Rank]:
         """Return sort keys for entities that were read. The read set does not grow."""
         gather = await self._reading()
-        ranks = await load_ranks(gather, ids, sources, may_use_properties=self.policy is None)
+        ranks = await load_ranks(
+            gather, replaced, ids, sources, may_use_properties=self.policy is None
+        )
         self._require_whole(gather)
         return ranks
 

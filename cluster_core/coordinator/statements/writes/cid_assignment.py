@@ -21,6 +21,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, Digest
+from cluster_core.coordinator.statements.reads.creation_order import ReplacedNonces
 from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
@@ -94,6 +95,7 @@ class CidAssigner:
         origin: Callable[[], Origin],
         limits: LimitConfig,
         partitions: Partitions,
+        replaced: ReplacedNonces,
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
         """The new elements that have a CID, by digest."""
@@ -105,6 +107,7 @@ class CidAssigner:
         self._origin = origin
         self._limits = limits
         self._partitions = partitions
+        self._replaced = replaced
         self._first: dict[bytes, tuple[Entity, bytes, bytes]] = {}
         """The first version, the nonce and the block of each, by element id."""
         changes.account.owns(self._first.values())
@@ -205,6 +208,8 @@ class CidAssigner:
         values = count_values(basis.properties) if element.record is None else 0
         if (update := _update(element, basis)) is None:
             return basis, self._first[element.id][2] if element.record is None else b"", values
+        if element.record is None:
+            self._note_replaced(element)
         properties, digest, created_at = element.properties or {}, basis.digest, basis.created_at
         final: Entity
         if isinstance(basis, Vertex):
@@ -342,7 +347,13 @@ class CidAssigner:
             else:
                 yield self._creation(one)
                 if (update := _update(one, self._basis(one))) is not None:
+                    self._note_replaced(one)
                     yield self._placed(one, update)
+
+    def _note_replaced(self, element: Element) -> None:
+        if self._limits.row_order == "created":
+            first, nonce, _ = self._first[element.id]
+            self._replaced.add(first.digest, nonce)
 
     def _creation(self, element: Element) -> PlacedOperation:
         first = self._basis(element)

@@ -23,8 +23,13 @@ from itertools import chain, count, groupby, repeat
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeVar, cast
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId
-from cluster_core.coordinator.statements.writes.elements import weight_of_all
+from cluster_core.coordinator.statements.reads.creation_order import ReplacedNonces
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.reads.statistics import Sampler
+from cluster_core.coordinator.statements.writes.elements import Elements, weight_of_all
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.store import Links, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
@@ -57,6 +62,18 @@ class _Hop(NamedTuple):
 
 
 class OrderedOverlay(WriteOverlay):
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        elements: Elements,
+        changes: WriteBuffer,
+        sampler: Sampler,
+        limits: LimitConfig,
+        replaced: ReplacedNonces,
+    ) -> None:
+        super().__init__(snapshot_reader, elements, changes, sampler, limits)
+        self._ranks = partial(snapshot_reader.ranks, replaced)
+
     async def scan(
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncGenerator[Sequence[Element], None]:
@@ -171,7 +188,7 @@ class OrderedOverlay(WriteOverlay):
         own = [address for address in addresses if len(address[0]) != ID_BYTES]
         if stored := [address for address in addresses if len(address[0]) == ID_BYTES]:
             ids, sources = zip(*stored, strict=True)
-            ranks = dict(zip(stored, await self._snapshot_reader.ranks(ids, sources), strict=True))
+            ranks = dict(zip(stored, await self._ranks(ids, sources), strict=True))
             stored.sort(key=ranks.__getitem__, reverse=newest_first)
         places = dict(zip(own + stored, count()))
         ordered = {

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig, StorageConfig
+from cluster_core.coordinator.statements.reads import creation_order
 from cluster_core.coordinator.statements.writes import ordered_overlay
 from tests.cluster_core.catalog.test_stay_open import started
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
@@ -89,7 +90,20 @@ async def test_pages_cut_one_order_on_both_sides_of_the_bound(sorted_max, monkey
                 assert await values(cluster, f"{read} SKIP {skip} LIMIT 5") == whole[skip:][:5]
 
 
-async def test_elements_whose_first_version_was_replaced_have_a_repeatable_order():
+@pytest.mark.parametrize("count", [12, pytest.param(600, marks=pytest.mark.slow)])
+async def test_elements_that_one_transaction_returns_and_then_changes_keep_the_order(count):
+    async with single_node(ORDERED) as cluster:
+        transaction = cluster.begin_cypher()
+        await transaction.run(ADD, {"first": 0, "last": count - 1})
+        await transaction.run("MATCH ()-[r]->(s) RETURN r, s")
+        await transaction.run("MATCH ()-[r]->(s) WHERE s.i % 3 > 0 SET r.x = rand(), s.x = rand()")
+        await transaction.commit()
+        for read in READS:
+            assert await values(cluster, read) == stored_order(read, range(count)), read
+
+
+async def test_elements_whose_nonce_is_lost_have_a_repeatable_order(monkeypatch):
+    monkeypatch.setattr(creation_order, "REPLACED_MAX", 0)
     create = "UNWIND range(0, 9) AS i CREATE (s:Step) WITH s, i WHERE elementId(s) > '' SET s.i = i"
     async with single_node(ORDERED) as cluster:
         await values(cluster, create)

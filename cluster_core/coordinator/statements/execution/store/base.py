@@ -76,8 +76,11 @@ class StoreBase:
             self._context.router.cluster_version,
             allowed=writes and snapshot_reader.policy is None,  # a masked record would lose data
         )
-        self._overlay = (OrderedOverlay if limits.row_order == "created" else WriteOverlay)(
-            snapshot_reader, self._elements, self.changes, self._context.sampler, limits
+        parts = snapshot_reader, self._elements, self.changes, self._context.sampler, limits
+        self._overlay = (
+            OrderedOverlay(*parts, self._context.replaced_nonces)
+            if limits.row_order == "created"
+            else WriteOverlay(*parts)
         )
         self._cids: CidAssigner | None = None
         self._deletion: Deletion | None = None
@@ -88,7 +91,9 @@ class StoreBase:
         """Created on first use, like the other state that only writes need."""
         if self._cids is None:
             limits, partitions = self._context.limits, self._context.router.partitions
-            self._cids = CidAssigner(self.changes, self._origin, limits, partitions)
+            self._cids = CidAssigner(
+                self.changes, self._origin, limits, partitions, self._context.replaced_nonces
+            )
         return self._cids
 
     def use(self, usage: NodeUsage | None) -> None:
