@@ -124,15 +124,6 @@ async def test_the_level_holds_in_the_database_that_the_first_statement_uses():
             assert (listed.database, listed.isolation) == ("shop", READ_COMMITTED)
 
 
-async def test_invalid_metadata_without_a_level_is_ignored():
-    headers = {"content-type": "application/vnd.neo4j.query"}
-    async with started() as server:
-        for metadata in ("shop", [1], {"app": "without a type"}):
-            body = {"statement": SHOW, "txMetadata": metadata}
-            response = await server.http.post(QUERY, json=body, headers=headers)
-            assert response.json()["data"]["values"] == [[SERIALIZABLE, {}]]
-
-
 async def test_typed_json_has_typed_metadata():
     headers = {"content-type": "application/vnd.neo4j.query"}
     async with started() as server:

@@ -339,11 +339,12 @@ async def test_an_implicit_transaction_may_begin_with_batches(served):
     assert await values(http, "MATCH (n) RETURN labels(n), count(*)") == [[["Batched"], 2]]
 
 
-async def test_options_that_an_earlier_release_ignored_fail_no_request(served):
+async def test_an_invalid_option_is_refused(served):
     _, http = served
-    for value in "implicit", 1, {"minimumSeverityLevel": "NONE"}, {"disabledCategories": "HINT"}:
-        body = {"statement": "RETURN 1", "txType": value, "notificationsFilter": value}
-        assert (await http.post(QUERY, json=body)).json()["data"]["values"] == [[1]]
+    for name in "txType", "txMetadata", "notificationsFilter":
+        response = await http.post(QUERY, json={"statement": "RETURN 1", name: "implicit"})
+        assert response.status_code == 400
+        assert name in response.json()["errors"][0]["message"]
 
 
 async def test_a_notifications_filter_lasts_for_its_transaction(served):

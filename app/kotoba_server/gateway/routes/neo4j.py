@@ -22,7 +22,6 @@ from pydantic import BaseModel
 
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.types import name_of
-from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.neo4j.affinity import AFFINITY, response_of_owner
@@ -45,7 +44,6 @@ from kotoba_server.gateway.schemas.neo4j import (
     Neo4jStatements,
 )
 from kotoba_server.gateway.schemas.values import Omissible
-from kotoba_server.gateway.transaction_metadata import ISOLATION_KEY
 from kotoba_server.query_log import log_failure, log_statement
 
 __all__ = ["router"]
@@ -86,7 +84,9 @@ async def _query(
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
             if not number:
                 timeout_ms = 1_000 * (query.max_execution_time or 0)
-                metadata = await _metadata_of(query, exchange, is_typed=has_types)
+                metadata = await parameters_from(
+                    query.tx_metadata, time_slice, is_typed=has_types, field="txMetadata"
+                )
                 await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
             if step == "begin":
                 number = exchange.begin(is_implicit=query.tx_type == "IMPLICIT")
@@ -118,20 +118,6 @@ async def _query(
     body += (b"," if body else b"") + dumps(summary)[1:]
     body[:0] = b"{"
     return SlicedResponse(memoryview(body), 202, media_type=media_type.decode())
-
-
-async def _metadata_of(
-    query: Neo4jQuery, exchange: Exchange, *, is_typed: bool
-) -> dict[str, Datum]:
-    """Release 0.6.0 ignored metadata, so invalid values fail only a request that sets a level."""
-    given, time_slice = query.tx_metadata or {}, exchange.out.time_slice
-    sets_level = ISOLATION_KEY in given
-    try:
-        return await parameters_from(given, time_slice, is_typed=is_typed, field="txMetadata")
-    except InvalidRequest:
-        if sets_level:
-            raise
-        return {}
 
 
 async def _read(

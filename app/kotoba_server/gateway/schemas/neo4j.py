@@ -4,15 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import (
-    BaseModel,
-    BeforeValidator,
-    ConfigDict,
-    Field,
-    ValidationError,
-    ValidatorFunctionWrapHandler,
-    WrapValidator,
-)
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 __all__ = [
@@ -37,14 +29,6 @@ def _unquoted(flag: object) -> object:
 
 
 _Flag = Annotated[bool | None, BeforeValidator(_unquoted)]
-
-
-def _unless_invalid(value: object, validate: ValidatorFunctionWrapHandler) -> object:
-    """Release 0.6.0 ignored these fields, so no value of theirs may fail a request."""
-    try:
-        return validate(value)
-    except ValidationError:
-        return None
 
 
 class _Model(BaseModel):
@@ -78,7 +62,6 @@ class Neo4jQuery(_Model):
     )
     tx_metadata: Annotated[
         _Object | None,
-        WrapValidator(_unless_invalid),
         Field(
             description="Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the "
             "isolation level: `serializable` or `read-committed`."
@@ -89,12 +72,9 @@ class Neo4jQuery(_Model):
     ] = None
     tx_type: Annotated[
         Literal["EXPLICIT", "IMPLICIT"] | None,
-        WrapValidator(_unless_invalid),
         Field(description="`IMPLICIT` lets the first statement use `IN TRANSACTIONS`."),
     ] = None
-    notifications_filter: Annotated[
-        Neo4jNotificationsFilter | None, WrapValidator(_unless_invalid)
-    ] = None
+    notifications_filter: Neo4jNotificationsFilter | None = None
 
 
 class Neo4jStatement(_Model):
