@@ -233,7 +233,7 @@ class Feed:
         bus, clock = self._bus, asyncio.get_running_loop().time
         if bus.resolved is None:
             self._begin()
-        while bus.resolved is not None and bus.resolved < (upto := self._closed_everywhere()):
+        while bus.resolved is not None and bus.resolved < (upto := self.closed_everywhere()):
             begin = bus.resolved
             changes, reached = await self.gather(begin, upto)
             count = len(changes)
@@ -258,13 +258,13 @@ class Feed:
 
     def _begin(self) -> None:
         """Start at or below the lowest closed timestamp. All future writes are above it."""
-        now, begins = self._closed_everywhere(), max(self._sources.begins, self._created_at)
+        now, begins = self.closed_everywhere(), max(self._sources.begins, self._created_at)
         if now and now >= begins:
             now = min(now, max(self._latest_start, begins))
             self._bus.resolved, self._latest_start = now, TIMESTAMP_MAX
             self._bus.publish(Resolved(timestamp=now))
 
-    def _closed_everywhere(self) -> Timestamp:
+    def closed_everywhere(self) -> Timestamp:
         return self._closed.among(self._groups)
 
     # Catching up.
@@ -375,7 +375,7 @@ class Feed:
 
     async def wait_closed(self, timestamp: Timestamp, deadline: float) -> None:
         """Wait until ``timestamp`` is closed in every partition. Raises NoLeader."""
-        while self._closed_everywhere() < timestamp:
+        while self.closed_everywhere() < timestamp:
             if not self._router.may_try_again(deadline - RETRY_S):
                 raise NoLeader("the changes of a partition are not final yet; ask again")
             await asyncio.wait([self._closed.advanced()], timeout=RETRY_S)

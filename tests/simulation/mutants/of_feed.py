@@ -36,7 +36,7 @@ def publishes_unclosed_timestamps(patch: pytest.MonkeyPatch) -> None:
     def now(self: Feed) -> Timestamp:
         return self._clock.latest
 
-    patch.setattr(Feed, "_closed_everywhere", now)
+    patch.setattr(Feed, "closed_everywhere", now)
     patch.setattr(ClosedTimestamps, "of", lambda self, group: closed_timestamps.Point(1 << 63, 0))
 
 

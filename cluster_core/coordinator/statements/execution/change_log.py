@@ -58,10 +58,12 @@ class SnapshotChangeLog:
         """Skip the time without changes, or the next collection would invalidate the result."""
         since, end = self._feed.kept_since, (await self.current()).timestamp
         while since < end:  # a partition on another server may have less history
+            # A long commit holds the closed timestamp back, and this must not wait for it.
+            upto = min(end, max(since + 1, self._feed.closed_everywhere()))
             try:
-                async with aclosing(self._runs(since, end)) as runs:
+                async with aclosing(self._runs(since, upto)) as runs:
                     oldest = await anext(runs, None)
-                return Position(end if oldest is None else oldest[0].timestamp - 1)
+                return Position(upto if oldest is None else oldest[0].timestamp - 1)
             except HistoryCollected as error:
                 since = max(since + 1, parse_timestamp(error.extra["kept_since"]))
         return Position(since)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 import pytest
 import pytest_asyncio
 
@@ -56,9 +58,18 @@ async def test_the_earliest_identifier_is_as_young_as_the_oldest_change():
         ((while_empty,),) = await rows(node, "CALL db.cdc.earliest()")
         before = await current(node)
         await rows(node, "CREATE ()")
+        assert len(await changes(node, while_empty)) == 1
         ((earliest,),) = await rows(node, "CALL db.cdc.earliest()")
         assert earliest >= before
-        assert len(await changes(node, earliest)) == len(await changes(node, while_empty)) == 1
+        assert len(await changes(node, earliest)) == 1
+
+
+async def test_the_earliest_identifier_does_not_wait_for_the_present(node, history, monkeypatch):
+    expected = await rows(node, "CALL db.cdc.earliest()")
+    # The closed timestamp stays at its first answer, as behind a long commit.
+    monkeypatch.setattr(feed.Feed, "closed_everywhere", cache(feed.Feed.closed_everywhere))
+    for _ in range(2):
+        assert await rows(node, "CALL db.cdc.earliest()") == expected
 
 
 async def test_events_have_states_keys_and_ends(node, history):
