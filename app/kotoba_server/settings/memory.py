@@ -25,7 +25,7 @@ def default_memory_bytes(servers: int = 1) -> int:
 
 
 class Share(int):
-    """The bytes of a budget that was given as a percentage of the usable memory."""
+    """The bytes of a budget that was given as a percentage of the physical memory."""
 
     percentage: str
 
@@ -36,16 +36,21 @@ def resolve_percentage(budget: object, validate: Callable[[object], int | None])
         return validate(budget)
     if not re.fullmatch(r"([1-9][0-9]?|100)%", budget):
         raise ValueError("a percentage must be a whole number from 1% to 100%")
-    share = Share(max(usable_memory_bytes() * int(budget[:-1]) // 100, MEMORY_BYTES_MIN))
+    # A container's limit is already its part of the machine, so it is not divided again.
+    size = min(_physical_memory_bytes() * int(budget[:-1]) // 100, usable_memory_bytes())
+    share = Share(max(size, MEMORY_BYTES_MIN))
     share.percentage = budget
     return share
 
 
 def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:
     """Return the least of physical memory and the limits of the cgroup and its ancestors."""
-    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     limits = (text for file in _limit_files(proc) for text in _lines(file))
-    return min([physical, *(int(text) for text in limits if text.isdecimal())])
+    return min([_physical_memory_bytes(), *(int(text) for text in limits if text.isdecimal())])
+
+
+def _physical_memory_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def _limit_files(proc: Path) -> Iterator[Path]:

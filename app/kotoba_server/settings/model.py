@@ -163,8 +163,8 @@ class _ProcessSettings(BaseSettings):
     memory_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=MEMORY_BYTES_MIN)
     """Memory of each server in all. When it runs short, caches shrink, and then large requests are
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
-    limit, whichever is less, divided by --processes. A value such as 20% is a share of the
-    undivided amount, which the defaults that rise with this setting then follow."""
+    limit, whichever is less, divided by --processes. A value such as 20% is a share of physical
+    memory, within the cgroup's limit. It lowers no default but that of the column cache."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
@@ -344,7 +344,12 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         """The limit of one server's search indexes."""
         if self.search_index_bytes_max is not None:
             return self.search_index_bytes_max
-        return self.memory_bytes // 4
+        return self._basis_of_limits() // 4
+
+    def _basis_of_limits(self) -> int:
+        """A share refuses only the work that does not fit into it, and lowers no other limit."""
+        is_share = isinstance(self.memory_bytes_max, Share)
+        return default_memory_bytes() if is_share else self.memory_bytes
 
     def value_of(self, name: str) -> Any:
         """Return the value of a setting, whose default may follow the memory budget."""
@@ -353,10 +358,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         if name in self.model_fields_set or not (divisor := extra["budget_divisor"]):
             return getattr(self, name)
         ceilings = (rule.le for rule in field.metadata if hasattr(rule, "le"))
-        # A share refuses only the work that does not fit into it, and lowers no other limit.
-        is_share = isinstance(self.memory_bytes_max, Share)
-        basis = default_memory_bytes() if is_share else self.memory_bytes
-        return min([max(field.default, basis // divisor), *ceilings])
+        return min([max(field.default, self._basis_of_limits() // divisor), *ceilings])
 
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""

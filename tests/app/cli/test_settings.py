@@ -311,18 +311,21 @@ def test_a_weak_or_unsendable_key_is_refused(
 
 
 @pytest.mark.parametrize(
-    ("share", "budget"), [("25%", 1 << 29), ("100%", 2 << 30), ("1%", MEMORY_BYTES_MIN)]
+    ("share", "budget"), [("25%", 1 << 29), ("100%", 1 << 30), ("1%", MEMORY_BYTES_MIN)]
 )
-def test_the_memory_budget_can_be_a_percentage(share, budget, monkeypatch) -> None:
-    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 2 << 30)
+def test_a_percentage_is_of_the_machine_and_within_the_cgroup(share, budget, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory._physical_memory_bytes", lambda: 2 << 30)
+    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 1 << 30)
     assert load_settings(NodeSettings, {"memory_bytes_max": share}).memory_bytes == budget
 
 
-def test_a_percentage_lowers_no_limit_of_a_statement(monkeypatch) -> None:
+def test_a_percentage_lowers_no_limit_of_a_statement_or_an_index(monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory._physical_memory_bytes", lambda: 40 << 30)
     monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 40 << 30)
     given = load_settings(NodeSettings, {"memory_bytes_max": "20%"}).given()
     config = load_settings(NodeSettings, given).cluster_config()
     assert config.memory_bytes_max == 8 << 30
+    assert config.storage.search_index_bytes_max == 10 << 30
     assert config.limits == load_settings(NodeSettings, {}).cluster_config().limits
 
 
