@@ -228,6 +228,8 @@ class GraphStatistics(NamedTuple):
     """Identifies the source of the samples. No plan is kept from one epoch to another."""
     is_restricted: bool = False
     """No estimate may depend on a value: the plan would tell whether hidden data has it."""
+    has_creation_order: bool = False
+    """The store sorts small reads by creation, so programs rely on where a plan starts."""
 
 
 class BatchOutcome(NamedTuple):

@@ -52,6 +52,7 @@ class Estimates:
     def __init__(self, graph_stats: GraphStatistics | None, *, cached: bool = False) -> None:
         self.is_cached = cached
         self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
+        self.has_creation_order = self._graph_stats.has_creation_order
         self._counts: dict[Hashable, float] = {}
         self._ends: dict[Hashable, tuple[float, int] | None] = {}
 

@@ -61,6 +61,11 @@ class Move:
         return what.how == "cid" or (what.by_index is not None and what.by_index.unique)
 
     @property
+    def scans_all_nodes(self) -> bool:
+        what = self.what
+        return isinstance(what, Find) and not (what.link or what.labels or what.conditions)
+
+    @property
     def has_one_key(self) -> bool:
         """True for a point read that finds at most one element."""
         if not isinstance(find := self.what, Find) or not self.is_point_read:
@@ -113,6 +118,10 @@ class _Optimizer:
         if self.anchor is not None:
             first = [it for it in first if type(it.what) is Find and it.what.slot == self.anchor]
         first = [it for it in first if self._is_hinted(it)] or first
+        if self.estimates.has_creation_order and any(it.what.link for it in first):
+            # Hops from all nodes list relationships in another order than a scan of them does.
+            # The age of a sample must not choose between the two.
+            first = [it for it in first if not it.scans_all_nodes]
         orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 

@@ -24,7 +24,14 @@ class StoreSchema(StoreCacheAccess):
         indexes = self._schema.ready([*labels, *types])
         cached = self.cache_statistics() if types else None
         return GraphStatistics(
-            nodes, edges, indexes, cached, None, sampler.epoch, self.is_restricted
+            nodes,
+            edges,
+            indexes,
+            cached,
+            None,
+            sampler.epoch,
+            self.is_restricted,
+            has_creation_order=self._context.limits.row_order == "created",
         )
 
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
