@@ -199,7 +199,7 @@ class ShardedSearcher:
             [identity for identity in self._hidden if partition_of(identity[-ID_BYTES:]) in chosen],
             limit,
             totals.primary,
-            left_ms(deadline),
+            left_ms(deadline) + 1,  # a holder that gave up first would have other replicas asked
             list(self._query.where),
             totals.secondary,
             totals.expansions,
