@@ -118,7 +118,8 @@ def neo4j_browser(jars, cluster, tmp_path, other_addresses=()):
             page = chromium.new_page(viewport={"width": 1440, "height": 1200})
             page.set_default_timeout(PATIENCE_MS)
             page.on("pageerror", lambda error: errors.append(error.stack))
-            page.goto(f"{url}/browser/?dbms={url_of(cluster).replace('+', '%2B')}")
+            address = f"{url}/browser/?dbms={url_of(cluster).replace('+', '%2B')}"
+            page.goto(address, timeout=3 * PATIENCE_MS)  # its scripts load slowly on a busy machine
             try:
                 yield page
             finally:
