@@ -25,6 +25,7 @@ from tests.documents import (
     COMMAND_S,
     ROOT,
     Shell,
+    blocks_of,
     copy_of_the_project,
     typed_in,
 )
@@ -218,6 +219,27 @@ def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
     client = "kotoba --url https://127.0.0.3:8080 --tls-ca certs/ca.crt --key-file admin.key"
     shell.do_until(f"{client} members", "3 servers, all well")
     connect_driver(shell, "127.0.0.3")
+
+
+def test_an_image_with_plugins_serves_a_test_suite(shell: Shell, tmp_path: Path) -> None:
+    """The library is one that the build needs anyway, so an offline mirror has it."""
+    page, image = ROOT / "docs/use/plugins.md", f"{PROJECT}-plugins"
+    (tmp_path / "plugins").mkdir()
+    (tmp_path / "plugins/acme.py").write_text(f"import hatchling\n{blocks_of(page, 'py')[0]}")
+    dockerfile = blocks_of(page, "text", under="Ship a plugin")[0]
+    (tmp_path / "Dockerfile").write_text(dockerfile.replace("networkx", "hatchling"))
+    shell.do(typed_in(DOCUMENT, under="On several machines")[0], BUILD_S)
+    shell.do(f"docker build --tag {image} {tmp_path}", BUILD_S)
+    (arguments,) = re.findall(r"`(test --.*?)`", (ROOT / "docs/use/embedding.md").read_text())
+    try:
+        shell.do(f"docker run --detach --label {LABEL} -p 127.0.0.1:7687:7687 {image} {arguments}")
+        healthy = f"docker ps --quiet --filter label={LABEL} --filter health=healthy"
+        shell.do_until(f"{healthy} | wc -l", "1")
+        cypher("bolt://127.0.0.1:7687", "CREATE (:Post {votes: 40, days: 14})")
+        score = "MATCH (p:Post) RETURN acme.score(p)"
+        assert cypher("neo4j://127.0.0.1:7687", score, auth=("neo4j", "any")) == [[10.0]]
+    finally:
+        shell.do(f"docker image rm --force --no-prune {image}")
 
 
 def here(command: str, tls: Path) -> str:
