@@ -114,6 +114,8 @@ def filter_failure(
     """Return True if the reported failure is a real one."""
     if case.path.startswith("/db/") and failure.code in ("ST101", "ST201", "ST202"):
         return _is_wrong_for_neo4j(failure, case, response)
+    if (failure.code, case.path) == ("ST108", "/"):
+        return not _is_anonymous_discovery(response)
     if failure.code == "ST201":  # "invalid request not refused", but 413 is a refusal too
         is_accepted = response.status_code < 400 and not _is_refused_in_a_batch(case, response)
         return is_accepted and not _is_ended_by_its_id(failure, case)
@@ -122,7 +124,10 @@ def filter_failure(
     if failure.code not in ("ST101", "ST202"):
         # A DELETE takes the last segment for an id, so Allow lists it.
         return (failure.code, case.path) != ("ST205", "/db/{database}/tx/commit")
-    problem = response.json()
+    return _is_wrong_refusal(case, response.json())
+
+
+def _is_wrong_refusal(case: schemathesis.Case[Any], problem: dict[str, Any]) -> bool:
     if problem.get("code", "unavailable") in STATE:  # /readyz and /v1/health have none
         return False
     if "cypher" in problem:  # not every string is a statement
@@ -135,6 +140,16 @@ def filter_failure(
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _is_anonymous_discovery(response: Response) -> bool:
+    """The schema is of the authenticated response, and the operation's text describes this one.
+
+    A union, or optional fields, would change the types in clients that users have generated.
+    """
+    fields = dict.fromkeys(("query", "transaction", "neo4j_version", "neo4j_edition"), str)
+    types = {name: type(value) for name, value in response.json().items()}
+    return "authorization" not in response.request.headers and types == fields
 
 
 def _is_wrong_for_neo4j(failure: Failure, case: schemathesis.Case[Any], response: Response) -> bool:
