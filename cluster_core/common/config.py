@@ -244,9 +244,9 @@ class LimitConfig:
     """Longest timeout of a Cypher statement or transaction. If only --timeout-ms-max is given, it
     applies to Cypher too."""
     lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.TIMEOUTS)
-    """The policy for a write that meets a lock. With yield, it passes a holder that has been idle
-    for 5 s, and any holder after half of its own timeout. With hold, it waits until its timeout and
-    then fails, as in Neo4j."""
+    """The policy for a write that meets a lock. With yield, it preempts a holder that has been
+    idle for 5 s, and any holder after half of its own timeout. With hold, it waits until its
+    timeout and then fails, as in Neo4j."""
     isolation: Literal["serializable", "read-committed"] = _setting(
         "serializable", Subject.TIMEOUTS
     )

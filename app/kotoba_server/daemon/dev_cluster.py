@@ -33,7 +33,7 @@ from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
-from kotoba_server.settings.memory import default_memory_bytes
+from kotoba_server.settings.memory import budget_of_each
 
 __all__ = [
     "NO_ANSWER",
@@ -162,13 +162,13 @@ class LocalCluster:
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
         _check_folders(self.folder / f"node{number}" for number in range(1, nodes + 1))
         self._options = dict(options or {})
-        budget = str(default_memory_bytes(nodes * (processes or 1)))
+        budget = budget_of_each(os.environ.get(_MEMORY), nodes * (processes or 1))
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
             **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
             # A variable, so that ``options`` override it and an older release ignores it.
-            _MEMORY: os.environ.get(_MEMORY) or budget,
+            _MEMORY: str(budget),
             **(variables or {}),
         }
         self._certs = certs

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from cluster_core.common.versioning.data_format import has_data
 from kotoba_server.settings import NodeSettings, SettingError, load_settings, parse_address
+from kotoba_server.settings.memory import budget_of_each
 
 __all__ = ["check_folders", "nodes_of"]
 
@@ -29,9 +30,10 @@ def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
     # Assume that every peer machine runs as many processes. A join needs only one to respond.
     firsts = dict.fromkeys([*machine.peers, machine.peer_advertised or machine.advertised])
     peers = tuple(_shifted(first, by) for first in firsts for by in range(count))
+    given = machine.given()
     shared = {
-        "memory_bytes_max": machine.memory_bytes,
-        **machine.given(),
+        **given,
+        "memory_bytes_max": budget_of_each(given.get("memory_bytes_max"), count),
         "zone": machine.zone or machine.node_id,
         "peers": peers,
         "stop_on_stdin_eof": True,

@@ -10,13 +10,20 @@ from typing import Final
 
 from cluster_core.common.config import MEMORY_BYTES_MIN
 
-__all__ = ["Share", "default_memory_bytes", "resolve_percentage", "usable_memory_bytes"]
+__all__ = [
+    "Share",
+    "budget_of_each",
+    "default_memory_bytes",
+    "resolve_percentage",
+    "usable_memory_bytes",
+]
 
 _LIMIT_FILES: Final = {
     "cgroup2": ("memory.max", "memory.high"),
     "cgroup": ("memory.limit_in_bytes",),
 }
 """The files with a group's limits, by the file system type of cgroup v2 and v1."""
+_PERCENTAGE: Final = re.compile(r"([1-9][0-9]?|100)%")
 
 
 def default_memory_bytes(servers: int = 1) -> int:
@@ -34,12 +41,27 @@ def resolve_percentage(budget: object, validate: Callable[[object], int | None])
     """Turn a budget such as ``20%`` into a ``Share``. Other values go to ``validate``."""
     if not (isinstance(budget, str) and budget.endswith("%")):
         return validate(budget)
-    if not re.fullmatch(r"([1-9][0-9]?|100)%", budget):
+    if not _PERCENTAGE.fullmatch(budget):
         raise ValueError("a percentage must be a whole number from 1% to 100%")
+    return _share(budget)
+
+
+def budget_of_each(given: str | int | None, servers: int) -> str | int:
+    """Return the value of ``memory_bytes_max`` for ``servers`` that are started together.
+
+    They are in one cgroup, so a percentage gives none more than an equal part of its limit.
+    """
+    equal_part = default_memory_bytes(servers)
+    if isinstance(given, str) and _PERCENTAGE.fullmatch(given) and _share(given) > equal_part:
+        return equal_part
+    return given or equal_part
+
+
+def _share(percentage: str) -> Share:
     # A container's limit is already its part of the machine, so it is not divided again.
-    size = min(_physical_memory_bytes() * int(budget[:-1]) // 100, usable_memory_bytes())
+    size = min(_physical_memory_bytes() * int(percentage[:-1]) // 100, usable_memory_bytes())
     share = Share(max(size, MEMORY_BYTES_MIN))
-    share.percentage = budget
+    share.percentage = percentage
     return share
 
 

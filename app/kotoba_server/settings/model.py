@@ -170,7 +170,8 @@ class _ProcessSettings(BaseSettings):
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for all vector and full-text indexes. An index that does not fit,
-    even when sharded, fails. Default: as for --column-cache-bytes-max."""
+    even when sharded, fails. Default: a quarter of --memory-bytes-max, or of its default if it
+    is a percentage."""
     plugins_dir: Path | None = setting_field(None, Subject.PLUGINS)
     """Folder of Python files with Cypher functions and procedures, the same on all servers. It is
     read at startup. Default: no plugins."""

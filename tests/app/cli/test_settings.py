@@ -15,6 +15,7 @@ import pytest
 from cluster_core.common.config import MEMORY_BYTES_MIN, LimitConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import ClientSettings
+from kotoba_server.daemon.multi_process import nodes_of
 from kotoba_server.settings import (
     VARIABLES_ONLY,
     NodeSettings,
@@ -317,6 +318,14 @@ def test_a_percentage_is_of_the_machine_and_within_the_cgroup(share, budget, mon
     monkeypatch.setattr("kotoba_server.settings.memory._physical_memory_bytes", lambda: 2 << 30)
     monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 1 << 30)
     assert load_settings(NodeSettings, {"memory_bytes_max": share}).memory_bytes == budget
+
+
+@pytest.mark.parametrize(("given", "gib"), [("20%", 2), ("1%", 1), (None, 2), (3 << 30, 3)])
+def test_a_percentage_does_not_give_each_process_the_whole_cgroup(given, gib, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.settings.memory._physical_memory_bytes", lambda: 100 << 30)
+    monkeypatch.setattr("kotoba_server.settings.memory.usable_memory_bytes", lambda: 8 << 30)
+    machine = load_settings(NodeSettings, {"processes": 4, "memory_bytes_max": given})
+    assert [node.memory_bytes for node in nodes_of(machine)] == [gib << 30] * 4
 
 
 def test_a_percentage_lowers_no_limit_of_a_statement_or_an_index(monkeypatch) -> None:
