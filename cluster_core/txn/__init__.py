@@ -19,7 +19,8 @@ may always wait. Statements read a snapshot without locks and are made serializa
 *read-set validation* at commit (``read_validation.py``). If a statement has searched, the
 partitions that it only read validate without a log entry (``unlocked_reads.py``,
 ``validation_round.py``). *Claims* keep other writers away from what a statement has changed or
-read, so that it finishes. Safety never depends on them (``claims/``).
+read, so that it finishes. Serializability never depends on them. Read committed does, and
+validates what a lost one protected (``claims/``).
 
 **Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
 current leader decides from the record. A missing record means abort.
