@@ -25,7 +25,7 @@ from benchmarks.cypher.database import Http
 from benchmarks.cypher.kotoba import Kotoba
 from benchmarks.cypher.shop import Table, generate, sizes
 
-__all__ = ["Results", "measure", "report"]
+__all__ = ["Results", "hub_tables", "measure", "report"]
 
 _READS: Final = {
     "key": "MATCH (c:Customer {id: $n}) RETURN c.name",
@@ -76,12 +76,18 @@ def _for_seconds(seconds: float) -> Callable[[], bool]:
     return lambda: time.monotonic() > end
 
 
-def measure(folder: Path, scale: float, servers: int, idle_s: float) -> Results:
+def hub_tables(scale: float) -> tuple[Table, Table]:
+    """Return the hub, and the relationships that point to it."""
     spokes = [(purchase, 0) for purchase in range(sizes(scale)["Purchase"] * 2 // 3)]
-    hub = [Table("Hub", {"id": int}, [(0,)]), Table("IN", {}, spokes, ("Purchase", "Hub"))]
+    return Table("Hub", {"id": int}, [(0,)]), Table("IN", {}, spokes, ("Purchase", "Hub"))
+
+
+def measure(folder: Path, scale: float, servers: int, idle_s: float) -> Results:
+    hub, relationships = hub_tables(scale)
+    spokes = relationships.rows
     with closing(Kotoba(folder, servers, None)) as database:
         say("Loading")
-        database.load([*generate(scale), *hub])
+        database.load([*generate(scale), hub, relationships])
         for statement in _SETUP:
             database.execute(statement, {})
         _latencies(database, _for_seconds(2 * idle_s))  # builds what the reads need

@@ -18,6 +18,7 @@ __all__ = [
     "file_sizes",
     "peak_mib",
     "process_cpu_s",
+    "reset_peak",
     "resident_mib",
     "threads_cpu_s",
     "written_bytes",
@@ -77,6 +78,12 @@ def anonymous_mib(cluster: LocalCluster) -> list[float]:
 def peak_mib(cluster: LocalCluster) -> list[float]:
     """Return the highest resident memory that each server has had."""
     return [int(text.split("VmHWM:")[1].split()[0]) / 1024 for text in _read(cluster, "status")]
+
+
+def reset_peak(cluster: LocalCluster) -> None:
+    """Let ``peak_mib`` start again from each server's current resident memory."""
+    for pid in _pids(cluster):
+        (PROC / str(pid) / "clear_refs").write_text("5")
 
 
 def file_sizes(folder: Path) -> dict[Path, int]:

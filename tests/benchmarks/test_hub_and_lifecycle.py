@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks import hub, lifecycle
+from benchmarks import capacity, hub, lifecycle
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 
@@ -17,3 +17,10 @@ def test_no_request_fails_beside_any_operation(tmp_path):
     steps = lifecycle.measure(tmp_path, 0.002, 2)
     assert [failure for step in steps for failure in step.failures] == []
     assert sum(len(step.latencies_ms) for step in steps) > len(list(lifecycle.report(steps))) == 8
+
+
+def test_every_operation_on_one_server_has_a_cost(tmp_path):
+    steps = capacity.measure(tmp_path, 0.002)
+    assert len(list(capacity.report(steps))) == 2 + len(steps) == 13
+    # The restart must not lose the CPU time of the server that it stops.
+    assert [step for step in steps if min(step.cpu_s, step.peak_mib, step.disk_mib) <= 0] == []
