@@ -24,7 +24,11 @@ def ip(*arguments: str) -> None:
 
 
 class Network:
-    """A bridge on the host, connected to one network namespace per server."""
+    """A bridge on the host, connected to one network namespace per server.
+
+    The host gets a local route instead of an address, and no IPv6 address either. Whenever an
+    address comes or goes, Chromium fails its pending requests, and thereby a concurrent test.
+    """
 
     def __init__(self, nodes: int) -> None:
         self.subnet = f"10.213.{os.getpid() % 250 + 1}"
@@ -33,8 +37,10 @@ class Network:
 
     def up(self) -> None:
         ip("link", "add", self.bridge, "type", "bridge")
-        ip("address", "add", f"{self.subnet}.254/24", "dev", self.bridge)
+        ip("link", "set", self.bridge, "addrgenmode", "none")
         ip("link", "set", self.bridge, "up")
+        ip("route", "add", "local", self.host(254), "dev", self.bridge)
+        ip("route", "add", f"{self.subnet}.0/24", "dev", self.bridge, "src", self.host(254))
         for number, name in enumerate(self.namespaces, start=1):
             inside = ("-n", name)
             ip("netns", "add", name)
@@ -49,6 +55,7 @@ class Network:
                 "netns",
                 name,
             )
+            ip("link", "set", f"{self.bridge}v{number}", "addrgenmode", "none")
             ip("link", "set", f"{self.bridge}v{number}", "master", self.bridge, "up")
             ip(*inside, "address", "add", f"{self.host(number)}/24", "dev", "eth0")
             ip(*inside, "link", "set", "eth0", "up")
