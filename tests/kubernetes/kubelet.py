@@ -63,6 +63,21 @@ def _expanded(text: str, variables: dict[str, str]) -> str:
     )
 
 
+def _await_handler(process: subprocess.Popen[bytes], timeout_s: float) -> None:
+    """Wait until the process catches SIGTERM, or has ended.
+
+    A pod can be deleted as it starts. The signal would then kill a local process, but never the
+    first process of a container, which also has the whole ``preStop`` delay to install its handler.
+    """
+    deadline = time.monotonic() + timeout_s
+    while process.poll() is None:
+        caught = Path(f"/proc/{process.pid}/status").read_text().split("SigCgt:")[1].split()[0]
+        if int(caught, 16) & (1 << (signal.SIGTERM - 1)):
+            return
+        assert time.monotonic() < deadline, "the process has no handler for SIGTERM"
+        time.sleep(POLL_S)
+
+
 class Pod:
     """The process of a pod with one container."""
 
@@ -138,8 +153,10 @@ class Pod:
         if hook := self.container.get("lifecycle", {}).get("preStop"):
             self._kubelet.is_stopping.wait(min(hook["sleep"]["seconds"], PRE_STOP_S_MAX))
         if not self._kubelet.is_stopping.is_set():
+            grace_s = self.spec["terminationGracePeriodSeconds"]
+            _await_handler(process, grace_s)
             process.terminate()
-            assert process.wait(self.spec["terminationGracePeriodSeconds"]) == 0
+            assert process.wait(grace_s) == 0
 
     def _passes(self, probe: str) -> bool:
         request = self.container[probe]["httpGet"]
