@@ -1,4 +1,4 @@
-"""What each operation on a large graph costs one server: ``python -m benchmarks.capacity``.
+"""The cost of operations on a large graph, on one server: ``python -m benchmarks.capacity``.
 
 The server has default settings. The graph is that of the Cypher benchmark, with the hub of
 ``benchmarks.hub``. A step's CPU time is that of the server and of the ``kotoba`` command. It counts
