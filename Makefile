@@ -246,6 +246,7 @@ soak: $(TOOLS_READY)
 	KOTOBA_TEST_SEED=now KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
 
 figures: $(READY)
+	@$(PIP) $(PINNED) --group charts
 	@$(BIN)/python -m benchmarks.figures --only "$$ONLY"
 
 bench: $(READY)
