@@ -23,6 +23,11 @@ def ip(*arguments: str) -> None:
     subprocess.run(["ip", *arguments], check=True, capture_output=True)
 
 
+def _forgo_ipv6_address(link: str) -> None:
+    if Path("/proc/net/if_inet6").exists():  # absent from a kernel without IPv6
+        ip("link", "set", link, "addrgenmode", "none")
+
+
 class Network:
     """A bridge on the host, connected to one network namespace per server.
 
@@ -37,7 +42,7 @@ class Network:
 
     def up(self) -> None:
         ip("link", "add", self.bridge, "type", "bridge")
-        ip("link", "set", self.bridge, "addrgenmode", "none")
+        _forgo_ipv6_address(self.bridge)
         ip("link", "set", self.bridge, "up")
         ip("route", "add", "local", self.host(254), "dev", self.bridge)
         ip("route", "add", f"{self.subnet}.0/24", "dev", self.bridge, "src", self.host(254))
@@ -55,7 +60,7 @@ class Network:
                 "netns",
                 name,
             )
-            ip("link", "set", f"{self.bridge}v{number}", "addrgenmode", "none")
+            _forgo_ipv6_address(f"{self.bridge}v{number}")
             ip("link", "set", f"{self.bridge}v{number}", "master", self.bridge, "up")
             ip(*inside, "address", "add", f"{self.host(number)}/24", "dev", "eth0")
             ip(*inside, "link", "set", "eth0", "up")
