@@ -164,14 +164,14 @@ class _ProcessSettings(BaseSettings):
     """Memory of each server in all. When it runs short, caches shrink, and then large requests are
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
     limit, whichever is less, divided by --processes. A value such as 20% is a share of physical
-    memory, within the cgroup's limit. It lowers no default but that of the column cache."""
+    memory, and at most that default. It lowers no default but that of the column cache."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for all vector and full-text indexes. An index that does not fit,
-    even when sharded, fails. Default: a quarter of --memory-bytes-max, or of its default if it
-    is a percentage."""
+    even when sharded, fails. Default: a quarter of --memory-bytes-max, or of all usable memory
+    if a percentage sets the budget."""
     plugins_dir: Path | None = setting_field(None, Subject.PLUGINS)
     """Folder of Python files with Cypher functions and procedures, the same on all servers. It is
     read at startup. Default: no plugins."""
