@@ -20,9 +20,9 @@ __all__ = [
     "start_from",
 ]
 
-PREVIOUS: Final = "87a07ad"
-PREVIOUS_REPORTS: Final = "0.6.0"
-PREVIOUS_CLUSTER_VERSION: Final = 11
+PREVIOUS: Final = "451635f"
+PREVIOUS_REPORTS: Final = "0.7.0"
+PREVIOUS_CLUSTER_VERSION: Final = 12
 
 
 class CommitMissing(RuntimeError):
