@@ -58,8 +58,12 @@ def neo4j_server(
     settings: Mapping[str, object] | None = None,
     jvm_options: Sequence[str] = ("-Xms4g", "-Xmx4g"),
     http_address: str | None = None,
+    with_apoc: bool = False,
 ) -> Iterator[Neo4jServer]:
-    """Run a server without authentication. Data that is already in ``home`` is kept."""
+    """Run a server without authentication. Data that is already in ``home`` is kept.
+
+    APOC Core is available for the 5.26 series alone.
+    """
     home = home.absolute()
     home.mkdir(parents=True, exist_ok=True)
     address = f"{HOST}:{free_run(1)}"
@@ -73,12 +77,16 @@ def neo4j_server(
         "dbms.usage_report.enabled": "false",
         **({} if version.startswith("5.") else _WITHOUT_FLEET),
         **(http if http_address else {}),
+        **({"dbms.security.procedures.unrestricted": "apoc.*"} if with_apoc else {}),
         **(settings or {}),
     }
     (home / "neo4j.conf").write_text("".join(f"{k}={v}\n" for k, v in configuration.items()))
     java = _java(17 if version.startswith("5.") else 21)
     options = ("--add-opens=java.base/java.nio=ALL-UNNAMED", *jvm_options)
-    command = [java, *options, "-cp", _class_path(version), str(_HERE / "Server.java"), str(home)]
+    class_path = _class_path(version, with_apoc=with_apoc)
+    if with_apoc:
+        _install_apoc(class_path, home / "plugins")
+    command = [java, *options, "-cp", class_path, str(_HERE / "Server.java"), str(home)]
     command += ["http"] if http_address else []
     log, pipe = home / "stderr.log", subprocess.PIPE
     with (
@@ -118,8 +126,17 @@ def _java(release_min: int) -> str:
     raise Neo4jMissing(f"Neo4j needs a JDK {release_min} or newer; set JAVA_HOME to one")
 
 
-def _class_path(version: str) -> str:
-    listing = _HERE.parents[1] / ".venv/cache" / f"neo4j-{version}.classpath"
+def _install_apoc(class_path: str, plugins: Path) -> None:
+    """Neo4j loads classes from the class path, but looks for procedures only in ``plugins``."""
+    plugins.mkdir(exist_ok=True)
+    for jar in map(Path, class_path.split(os.pathsep)):
+        if jar.name.startswith("apoc-"):
+            shutil.copy(jar, plugins)
+
+
+def _class_path(version: str, *, with_apoc: bool = False) -> str:
+    name = f"neo4j-{version}-apoc" if with_apoc else f"neo4j-{version}"
+    listing = _HERE.parents[1] / ".venv/cache" / f"{name}.classpath"
     if listing.exists() and all(Path(j).is_file() for j in listing.read_text().split(os.pathsep)):
         return listing.read_text()
     if shutil.which("mvn") is None:
@@ -127,6 +144,7 @@ def _class_path(version: str) -> str:
     say(f"downloading Neo4j {version} (once)")
     properties = (f"-Dneo4j.version={version}", f"-Dmdep.outputFile={listing}")
     command = ["mvn", "--quiet", "--batch-mode", *properties, _CLASS_PATH_GOAL]
+    command += ["-Papoc"] if with_apoc else []
     maven = subprocess.run(command, cwd=_HERE, capture_output=True, text=True, check=False)
     if maven.returncode:
         raise RuntimeError(f"Maven cannot download Neo4j {version}:\n{maven.stdout[:2000]}")
