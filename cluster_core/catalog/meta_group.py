@@ -9,7 +9,7 @@ outcome there (:attr:`MetaGroup.replica`).
 Each database has its own index definitions, mode and restore job, which it reaches through a view
 (:meth:`MetaGroup.for_database`). Their keys have one prefix, so a drop deletes one range.
 
-A minimal example to copy is ``Motto`` in ``tests/simulation/scenarios/test_meta_group.py``.
+For an example, see ``Motto`` in ``tests/simulation/scenarios/replication/test_meta_group.py``.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Tests that a rolling restart under write load loses no request.
 
-``tests/simulation/scenarios/test_failover.py`` bounds the pause of each partition, in virtual time.
+``tests/simulation/scenarios/replication/test_failover.py`` bounds the pause of each partition,
+in virtual time.
 """
 
 from __future__ import annotations

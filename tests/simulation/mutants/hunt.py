@@ -177,7 +177,7 @@ def checker_of(error: AssertionError) -> str:
         return "background error"
     if path.stem in ("world", "runs"):
         return "liveness"
-    if path.parent.name in ("schedules", "scenarios"):
+    if path.parent.name == "schedules" or path.parent.parent.name == "scenarios":
         return "schedule"
     return path.stem.replace("_", " ")
 

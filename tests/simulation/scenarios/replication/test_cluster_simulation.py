@@ -83,7 +83,7 @@ def test_a_run_does_not_depend_on_the_order_of_sets() -> None:
                 "PYTHONHASHSEED": str(seed),
                 "PYTHONPATH": os.pathsep.join(sys.path),
             },
-            cwd=pathlib.Path(__file__).parents[3],
+            cwd=pathlib.Path(__file__).parents[4],
             check=True,
             capture_output=True,
             text=True,
