@@ -250,16 +250,16 @@ figures: $(READY)
 	@$(BIN)/python -m benchmarks.figures --only "$$ONLY"
 
 bench: $(READY)
-	@$(BIN)/python -m benchmarks
+	@$(BIN)/python -m benchmarks point-operations
 
 bench-graph: $(READY)
-	@$(BIN)/python -m benchmarks.graph
+	@$(BIN)/python -m benchmarks json-queries
 
 bench-cypher: $(READY)
-	@$(BIN)/python -m benchmarks.cypher
+	@$(BIN)/python -m benchmarks cypher
 
 bench-bolt: $(READY)
-	@$(BIN)/python -m benchmarks.transactions
+	@$(BIN)/python -m benchmarks transactions
 
 clients: $(CLIENTS_READY)
 	@$(BIN)/python -m kotoba_server.gateway.openapi_export

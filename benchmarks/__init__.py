@@ -1,1 +1,7 @@
-"""Benchmarks of real clusters, with etcd for comparison: ``python -m benchmarks``."""
+"""Benchmarks, by subject. ``python -m benchmarks --help`` lists them."""
+
+import sys
+
+from benchmarks.aliases import AliasImporter
+
+sys.meta_path.append(AliasImporter())

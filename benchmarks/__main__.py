@@ -1,68 +1,40 @@
-"""``make bench``: write, read and failover benchmarks, compared with etcd if it is installed."""
+"""``python -m benchmarks NAME``: runs one benchmark of the catalog."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
-from dataclasses import replace
-from functools import partial
-from pathlib import Path
-from typing import Annotated
+from collections.abc import Iterator, Sequence
+from typing import Final
 
-import orjson
-import typer
-from rich.console import Console
+from benchmarks.catalog import BENCHMARKS, SUBJECTS
+from benchmarks.harness.command import say, start
 
-from benchmarks.command import start
-from benchmarks.report import as_json, print_report
-from benchmarks.run import Plan, run_rounds
-from benchmarks.systems import Etcd, Kotoba, System, etcd_version
-
-_PLAIN_WIDTH = 120
-_QUICK = Plan(seconds=2, rounds=1, connections=(1, 64), batch_connections=(16,), kills=1)
+_PROGRAM: Final = "python -m benchmarks"
+_DEFAULT: Final = "point-operations"
 
 
-def main(
-    seconds: Annotated[float | None, typer.Option(help="Duration of each workload.  [5]")] = None,
-    rounds: Annotated[int | None, typer.Option(help="Number of rounds.  [3]")] = None,
-    kills: Annotated[int | None, typer.Option(help="Leaders killed in each round.  [2]")] = None,
-    quick: Annotated[bool, typer.Option(help="A first impression in a minute.")] = False,
-    etcd: Annotated[bool, typer.Option(help="Measure etcd as well.")] = True,
-    tls: Annotated[bool, typer.Option(help="Measure the cluster with TLS as well.")] = False,
-    json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
-) -> None:
-    """Benchmark a local cluster of three servers."""
-    plan = _QUICK if quick else Plan()
-    plan = replace(
-        plan,
-        seconds=plan.seconds if seconds is None else seconds,
-        rounds=plan.rounds if rounds is None else rounds,
-        kills=plan.kills if kills is None else kills,
-    )
-    version = etcd_version() if etcd else None
-    systems: dict[str, Callable[[], System]] = {"kotoba": Kotoba}
-    if tls:
-        systems["kotoba, TLS"] = partial(Kotoba, tls=True)
-    if version is not None:
-        systems["etcd"] = Etcd
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        console = Console(highlight=False, width=_PLAIN_WIDTH)
-    results = run_rounds(systems, plan, _progress(console))
-    console.print()
-    print_report(console, results, plan, version)
-    if json is not None:
-        json.write_bytes(orjson.dumps(as_json(results, plan, version), option=orjson.OPT_INDENT_2))
+def main(arguments: Sequence[str]) -> None:
+    if arguments and arguments[0] in ("-h", "--help"):
+        print(*_help(), sep="\n")
+        return
+    if not arguments or arguments[0].startswith("-"):
+        arguments = [_DEFAULT, *arguments]
+    name, *options = arguments
+    if name not in BENCHMARKS:
+        say(f"There is no benchmark {name!r}. `{_PROGRAM} --help` lists them.")
+        sys.exit(2)
+    start(BENCHMARKS[name].load(), options, f"{_PROGRAM} {name}")
 
 
-def _progress(console: Console) -> Callable[[str], None]:
-    """Return a progress callback: a status line on a terminal, otherwise lines on stderr."""
-    if not console.is_terminal:
-        return lambda text: print(text, file=sys.stderr, flush=True)
-    status = console.status("")
-    status.start()
-    return status.update
+def _help() -> Iterator[str]:
+    yield f"Usage: {_PROGRAM} [NAME] [OPTIONS]\n"
+    yield f"NAME --help lists a benchmark's options. The default is {_DEFAULT}."
+    width = max(map(len, BENCHMARKS))
+    for subject, benchmarks in SUBJECTS.items():
+        yield f"\n{subject}:"
+        for benchmark in benchmarks:
+            yield f"  {benchmark.name:{width}}  {benchmark.question}"
 
 
 if __name__ == "__main__":
-    start(main)
+    main(sys.argv[1:])

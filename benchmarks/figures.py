@@ -19,7 +19,7 @@ from typing import Annotated, Final, NamedTuple
 
 import typer
 
-from benchmarks.command import say, start
+from benchmarks.harness.command import say, start
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.release import VERSION
 from kotoba_server.settings.memory import usable_memory_bytes

@@ -16,7 +16,7 @@ from pathlib import Path
 from threading import Timer
 from typing import Final, NamedTuple
 
-from benchmarks.command import say
+from benchmarks.harness.command import say
 from kotoba_server.daemon.dev_cluster import HOST, free_run
 
 __all__ = ["LTS", "NEWEST", "QUICK_START", "Neo4jMissing", "Neo4jServer", "neo4j_server"]

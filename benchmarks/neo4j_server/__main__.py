@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from benchmarks.command import say, start
+from benchmarks.harness.command import say, start
 from benchmarks.neo4j_server import LTS, NEWEST, neo4j_server
 
 

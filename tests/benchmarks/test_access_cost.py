@@ -2,7 +2,8 @@
 
 import pytest
 
-from benchmarks import access_cost, read_privileges
+from benchmarks.operations import access_cost
+from benchmarks.queries import read_privileges
 
 
 def test_a_ratio_is_the_median_over_the_rounds():

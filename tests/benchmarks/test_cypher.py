@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.cypher.report import report, write_report
-from benchmarks.cypher.run import OURS, Plan, Results, Series, are_equal, run
-from benchmarks.cypher.statements import STATEMENTS, Statement
-from benchmarks.cypher.writes import BATCHES, WritePlan, run_writes
+from benchmarks.harness.cypher.statements import STATEMENTS, Statement
+from benchmarks.queries.cypher.report import report, write_report
+from benchmarks.queries.cypher.run import OURS, Plan, Results, Series, are_equal, run
+from benchmarks.queries.cypher.writes import BATCHES, WritePlan, run_writes
 
 SORTED, UNSORTED = Statement("scan", "a", "ORDER BY"), Statement("scan", "b", "")
 

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.databases import Busy, Cost, Crowd, Sample, lines, measure_busy, measure_crowd
+from benchmarks.scalability.databases import (
+    Busy,
+    Cost,
+    Crowd,
+    Sample,
+    lines,
+    measure_busy,
+    measure_crowd,
+)
 
 
 def test_the_table_compares_each_result_with_its_baseline():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks import expiry
+from benchmarks.operations import expiry
 
 
 @pytest.mark.full

@@ -1,12 +1,12 @@
 """Tests of the command that measures the benchmarks page."""
 
 import platform
-from importlib import import_module
 
 import pytest
 import typer
 
 from benchmarks import figures
+from benchmarks.catalog import BENCHMARKS
 from benchmarks.figures import PAGE, Measurement, measurements
 from cluster_core.common.release import VERSION
 
@@ -24,12 +24,9 @@ def test_every_section_with_figures_has_a_command():
 
 @pytest.mark.full
 def test_every_command_of_the_page_has_valid_options():
-    for _, (_, name, *options) in measurements(PAGE.read_text()):
-        module = import_module(name)
-        if hasattr(module, "__path__"):
-            module = import_module(f"{name}.__main__")
+    for _, (_, _, name, *options) in measurements(PAGE.read_text()):
         app = typer.Typer()
-        app.command()(module.main)
+        app.command()(BENCHMARKS[name].load())
         assert typer.main.get_command(app).make_context(name, options).args == []
 
 

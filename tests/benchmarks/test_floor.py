@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 
-from benchmarks.floor import cluster
-from benchmarks.floor.__main__ import table
-from benchmarks.run import Plan, run_rounds
+from benchmarks.writes.floor import cluster
+from benchmarks.writes.floor.main import table
+from benchmarks.writes.point_operations.run import Plan, run_rounds
 
 
 @pytest.mark.process

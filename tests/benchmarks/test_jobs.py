@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from benchmarks import jobs
-from benchmarks.steady.probes import Sample
+from benchmarks.harness.cypher.probes import Sample
+from benchmarks.writes import jobs
 
 
 def test_a_failed_run_is_counted_even_if_the_median_hides_it():

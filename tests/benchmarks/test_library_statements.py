@@ -2,9 +2,9 @@
 
 import pytest
 
-from benchmarks.libraries.report import failures, report
-from benchmarks.libraries.run import Series, canonical, measure_kotoba
-from benchmarks.libraries.statements import STATEMENTS, Statement
+from benchmarks.queries.libraries.report import failures, report
+from benchmarks.queries.libraries.run import Series, canonical, measure_kotoba
+from benchmarks.queries.libraries.statements import STATEMENTS, Statement
 
 
 def test_answers_may_differ_only_in_the_order_of_lists():

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.client import make_requests
-from benchmarks.load import BATCH, Measured, parse_generator, run_load, split
+from benchmarks.harness.http.client import make_requests
+from benchmarks.harness.http.load import BATCH, Measured, parse_generator, run_load, split
 from tests.prerequisites import require
 
 OUTPUT = """Running 5s test @ http://127.0.0.1:2379
@@ -80,7 +80,7 @@ async def test_a_generator_drives_a_server(
     if generator == "wrk":
         require("wrk")
     if generator == "python":
-        monkeypatch.setattr("benchmarks.load.shutil.which", lambda _: None)
+        monkeypatch.setattr("benchmarks.harness.http.load.shutil.which", lambda _: None)
     monkeypatch.chdir(Path(__file__).parents[2])
     names = tmp_path / "names"
     names.write_text("a\nb\n")

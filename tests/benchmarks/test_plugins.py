@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks import plugins
+from benchmarks.queries import plugins
 
 
 @pytest.mark.full

@@ -4,10 +4,10 @@ from contextlib import closing
 
 import pytest
 
-from benchmarks.cypher.kotoba import Kotoba
-from benchmarks.search.__main__ import WORKLOADS
-from benchmarks.search.bench import Bench, Measurement
-from benchmarks.search.report import report
+from benchmarks.harness.cypher.kotoba import Kotoba
+from benchmarks.queries.search.bench import Bench, Measurement
+from benchmarks.queries.search.main import WORKLOADS
+from benchmarks.queries.search.report import report
 
 
 def test_the_report_subtracts_a_point_read_and_compares_with_the_first_size():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from benchmarks.sharding import measure, report
-from benchmarks.usage import PROC
+from benchmarks.harness.usage import PROC
+from benchmarks.scalability.sharding import measure, report
 from tests.prerequisites import missing
 
 
@@ -14,10 +14,10 @@ from tests.prerequisites import missing
 def test_the_clusters_shard_without_being_forced_and_answer_like_one_server(tmp_path, monkeypatch):
     if not PROC.is_dir():
         missing("linux")
-    monkeypatch.setattr("benchmarks.sharding._WARM_UP_S_MIN", 0)
-    monkeypatch.setattr("benchmarks.sharding._WARM_UP_S_MAX", 0)
-    monkeypatch.setattr("benchmarks.sharding._SETTLE_SAMPLES_MAX", 1)
-    monkeypatch.setattr("benchmarks.sharding._IDLE_S", 0.1)
+    monkeypatch.setattr("benchmarks.scalability.sharding._WARM_UP_S_MIN", 0)
+    monkeypatch.setattr("benchmarks.scalability.sharding._WARM_UP_S_MAX", 0)
+    monkeypatch.setattr("benchmarks.scalability.sharding._SETTLE_SAMPLES_MAX", 1)
+    monkeypatch.setattr("benchmarks.scalability.sharding._IDLE_S", 0.1)
     results = measure(tmp_path, 0.05, 1)
     whole, six, nine = results.footprints.values()
     assert 0 < nine.properties < six.properties < 0.75 * whole.properties

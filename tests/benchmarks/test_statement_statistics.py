@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from benchmarks.statement_statistics import main
+from benchmarks.operations.statement_statistics import main
 
 pytestmark = pytest.mark.slow
 

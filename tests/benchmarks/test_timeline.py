@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.timeline.__main__ import measure
-from benchmarks.timeline.steps import STEPS, Stamp, durations_us, table
+from benchmarks.writes.timeline.main import measure
+from benchmarks.writes.timeline.steps import STEPS, Stamp, durations_us, table
 
 
 def stamps_of(entry: int, every_ns: int) -> list[Stamp]:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 import typer
 
-from benchmarks.cypher.shop import generate
-from benchmarks.transactions.__main__ import main
-from benchmarks.transactions.report import faults, report
-from benchmarks.transactions.run import Plan, Sample, run
-from benchmarks.transactions.targets import kotoba
-from benchmarks.transactions.workloads import WORKLOADS
+from benchmarks.harness.cypher.shop import generate
+from benchmarks.harness.cypher.targets import kotoba
+from benchmarks.writes.transactions.main import main
+from benchmarks.writes.transactions.report import faults, report
+from benchmarks.writes.transactions.run import Plan, Sample, run
+from benchmarks.writes.transactions.workloads import WORKLOADS
 
 
 def test_the_report_has_medians_of_rates_and_percentiles_of_all_rounds() -> None:

@@ -21,7 +21,7 @@ import pytest
 from cryptography import x509
 from neo4j.exceptions import DriverError, Neo4jError
 
-from benchmarks.s3_server import s3_server
+from benchmarks.harness.s3_server import s3_server
 from kotoba_server.cli.commands.certs import Authority
 from tests.documents import ROOT, typed_in
 from tests.kubernetes.control_plane import WITHIN_S

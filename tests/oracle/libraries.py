@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 from neo4j._codec.packstream.v1 import UnpackableBuffer, Unpacker
 
-from benchmarks.command import say
+from benchmarks.harness.command import say
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, Chunks
 from kotoba_server.daemon.dev_cluster import HOST
 from tests.documents import ROOT

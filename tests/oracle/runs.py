@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-from benchmarks.command import say
+from benchmarks.harness.command import say
 from benchmarks.neo4j_server import QUICK_START, neo4j_server
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.oracle.cases import Case

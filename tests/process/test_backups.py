@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import pytest
 
-from benchmarks.s3_server import BUCKET, s3_server
+from benchmarks.harness.s3_server import BUCKET, s3_server
 from kotoba_client import Client
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app

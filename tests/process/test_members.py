@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from benchmarks.turnover import let_go, until_at_rest
+from benchmarks.availability.failover.turnover import let_go, until_at_rest
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import OVERTIME_S, Recorder

@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from benchmarks.rolling import Clients
+from benchmarks.availability.failover.rolling import Clients
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.waiting import eventually
 

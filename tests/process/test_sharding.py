@@ -12,7 +12,7 @@ from statistics import fmean
 
 import pytest
 
-from benchmarks.turnover import until_at_rest
+from benchmarks.availability.failover.turnover import until_at_rest
 from kotoba_client import Client, Request
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.seeds import reported_seed

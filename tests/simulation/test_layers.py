@@ -16,6 +16,7 @@ ABOVE: Final = {
     "checks": ("schedules", "scenarios", "mutants"),
     "schedules": ("scenarios", "mutants"),
     "mutants": ("scenarios",),
+    "measurements": ("scenarios", "mutants"),
 }
 """The folders that each folder must not import."""
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from benchmarks.usage import file_sizes
+from benchmarks.harness.usage import file_sizes
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.settings import child_environment
 

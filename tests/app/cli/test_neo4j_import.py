@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from neo4j import GraphDatabase
 
-from benchmarks.bolt_import import elements
 from benchmarks.neo4j_server import LTS, NEWEST
+from benchmarks.operations.neo4j_import import elements
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from pytest_kotoba import Servers

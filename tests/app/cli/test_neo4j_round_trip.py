@@ -11,8 +11,8 @@ from zoneinfo import available_timezones
 import pytest
 from neo4j import GraphDatabase
 
-from benchmarks.bolt_import import elements
 from benchmarks.neo4j_server import _CLASS_PATH_GOAL, LTS, QUICK_START, _class_path, _java
+from benchmarks.operations.neo4j_import import elements
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.exports.neo4j import admin_files

@@ -1,0 +1,1 @@
+"""Benchmarks of what clients notice of failures, long work and long runs."""

@@ -1,0 +1,1 @@
+"""Benchmark of write outages during crashes, restarts and membership changes."""

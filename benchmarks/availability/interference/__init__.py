@@ -1,0 +1,1 @@
+"""Interference benchmark: the latency of short statements beside long work."""

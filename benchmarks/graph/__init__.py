@@ -1,4 +1,0 @@
-"""Graph benchmark: import rate, query latency and correctness on a large graph.
-
-``python -m benchmarks.graph``
-"""

@@ -1,0 +1,1 @@
+"""What the benchmarks share: systems under test, data, load generators and meters."""

@@ -1,0 +1,1 @@
+"""A shop's graph, the Cypher databases that hold it, and their clients."""

@@ -1,0 +1,1 @@
+"""Load over HTTP, against Kotoba and etcd."""

@@ -1,0 +1,1 @@
+"""Benchmarks of an operator's tasks and settings."""

@@ -1,0 +1,1 @@
+"""Benchmarks of reads: statements, searches and algorithms."""

@@ -1,0 +1,1 @@
+"""Benchmarks of growth in data, servers and databases."""

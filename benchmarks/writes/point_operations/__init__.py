@@ -1,0 +1,1 @@
+"""Benchmark of single writes and reads over HTTP, beside etcd."""

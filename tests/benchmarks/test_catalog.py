@@ -1,0 +1,73 @@
+"""Tests of ``python -m benchmarks``, and of the commands that earlier manuals published."""
+
+import re
+import runpy
+import subprocess
+import sys
+
+import pytest
+
+from benchmarks.__main__ import main
+from benchmarks.catalog import BENCHMARKS, SUBJECTS, Benchmark
+from tests.documents import ROOT
+
+PUBLISHED = """
+access_cost backup batches bolt_import capacity cypher cypher.ldbc databases expiry first_load
+floor following graph growth hub jobs large_graph large_transactions libraries lifecycle
+liveness losses neo4j_server online_import plugins processes query_log read_privileges scale
+scaling search sharding space statement_statistics steady steady.soak timeline transactions
+"""
+"""The modules that the manuals up to 0.7.0 name. Never remove one."""
+
+
+def test_the_help_lists_each_benchmark_with_a_question_of_its_own(capsys):
+    main(["--help"])
+    listed = dict(re.findall(r"(?m)^  (\S+) +(.+\?)$", capsys.readouterr().out))
+    assert listed.keys() == BENCHMARKS.keys()
+    assert len(set(listed.values())) == sum(map(len, SUBJECTS.values()))
+
+
+def test_the_catalog_has_every_benchmark():
+    files = [*ROOT.glob("benchmarks/**/*.py"), *ROOT.glob("tests/simulation/measurements/*.py")]
+    commands = {
+        ".".join(file.relative_to(ROOT).with_suffix("").parts).removesuffix(".main")
+        for file in files
+        if "\ndef main(" in (source := file.read_text()) and "typer.Option" in source
+    }
+    tools = {"benchmarks.figures", "benchmarks.neo4j_server.__main__"}
+    assert commands - tools == {benchmark.module for benchmark in BENCHMARKS.values()}
+
+
+def test_an_unknown_name_is_refused(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["cipher"])
+    assert "no benchmark 'cipher'" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ([], "point-operations 1"),
+        (["--rounds=2"], "point-operations 2"),
+        (["soak", "--rounds=3"], "soak 3"),
+    ],
+)
+def test_the_name_is_optional(monkeypatch, capsys, arguments, expected):
+    monkeypatch.setattr(Benchmark, "load", lambda self: lambda rounds=1: print(self.name, rounds))
+    with pytest.raises(SystemExit, match="0"):
+        main(arguments)
+    assert capsys.readouterr().out.strip() == expected
+
+
+@pytest.mark.parametrize("module", PUBLISHED.split())
+def test_a_published_command_still_starts(monkeypatch, capsys, module):
+    monkeypatch.setattr(sys, "argv", ["-m", "--help"])
+    with pytest.raises(SystemExit, match="0"):
+        runpy.run_module(f"benchmarks.{module}", run_name="__main__")
+    assert "Options:" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_a_new_interpreter_finds_an_alias():
+    command = [sys.executable, "-m", "benchmarks.steady.soak", "--help"]
+    assert "python -m benchmarks soak" in subprocess.check_output(command, cwd=ROOT, text=True)
