@@ -1,16 +1,17 @@
 """Expiry benchmark: its rate on three servers, reads beside it, and a sweep with nothing due.
 
 Equal sets of nodes are deleted by ``IN TRANSACTIONS`` and by a policy. Progress is read from the
-metrics, since a statement would count as a client and slow the sweeper down. A third, smaller set
-expires beside one client that reads by key.
+metrics, since a statement would count as a client and slow the sweeper down. Further sets expire
+beside one client that reads by key: five times a second, and then without a pause.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
-from statistics import quantiles
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from statistics import median, quantiles
 from typing import Annotated, Any, Final
 
 import httpx
@@ -26,6 +27,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 _KEYS: Final = 1_000
 _TIMEOUT_S: Final = 1_800
 _POLL_S: Final = 0.5
+_LIGHT_INTERVAL_S: Final = 0.2
 _HOUR_MS: Final = 3_600_000
 _FILL: Final = (
     "UNWIND range(1, $count) AS id CALL (id) {{ CREATE (:{} {{id: id, seen: $first + id}}) }} "
@@ -60,22 +62,28 @@ class _Run:
     def expired(self) -> int:
         return int(self.metric("kotoba_expiry_deleted_total"))
 
-    def expire(self, label: str, count: int) -> None:
-        deadline = time.monotonic() + _TIMEOUT_S
-        self.execute(_SET, index=label)
-        while self.expired() < count:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"only {self.expired():,} nodes have expired")
+    def rate_until(self, count: int) -> float:
+        """Wait until ``count`` nodes have expired in all. Return the nodes per second."""
+        began, before = time.monotonic(), self.expired()
+        while (expired := self.expired()) < count:
+            if time.monotonic() > began + _TIMEOUT_S:
+                raise TimeoutError(f"only {expired:,} nodes have expired")
             time.sleep(_POLL_S)
+        return max(1, count - before) / (time.monotonic() - began)
 
-    def read_for(self, seconds: float) -> str:
-        """Read by key, and return the median, p95 and p99 in milliseconds."""
-        times_ms, end = list[float](), time.monotonic() + seconds
-        while (began := time.monotonic()) < end or len(times_ms) < 2:
+    def read_until(self, is_done: Callable[[], bool], interval_s: float) -> list[float]:
+        """Read by key, and return the latencies in milliseconds."""
+        times_ms = list[float]()
+        while not is_done() or len(times_ms) < 2:
+            began = time.monotonic()
             self.execute("MATCH (a:Account {id: $id}) RETURN a.seen", id=len(times_ms) % _KEYS + 1)
             times_ms.append(1000 * (time.monotonic() - began))
-        cuts = quantiles(times_ms, n=100, method="inclusive")
-        return f"{cuts[49]:.2f}, {cuts[94]:.2f}, {cuts[98]:.2f}"
+            time.sleep(max(0, began + interval_s - time.monotonic()))
+        return times_ms
+
+    def read_for(self, seconds: float, interval_s: float = 0) -> list[float]:
+        end = time.monotonic() + seconds
+        return self.read_until(lambda: time.monotonic() >= end, interval_s)
 
     def empty_sweep(self) -> str:
         """Run the sweeper's search, and return the entries that it read and its milliseconds."""
@@ -108,7 +116,9 @@ def measure(nodes: int, seconds: float, *, collect: bool) -> Iterator[tuple[str,
             httpx.Client(timeout=60) as http,
         ):
             run = _Run(cluster, session, http)
-            yield from _rates(run, nodes)
+            run.execute("CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE")
+            run.execute(_FILL.format("Account"), count=_KEYS, first=0)
+            yield from _rates(run, nodes, seconds)
             yield from _reads(run, nodes // 4, seconds)
             yield "Search with nothing due: entries read, ms", run.empty_sweep()
             if collect:
@@ -116,28 +126,50 @@ def measure(nodes: int, seconds: float, *, collect: bool) -> Iterator[tuple[str,
                 yield "The same after garbage collection", run.empty_sweep()
 
 
-def _rates(run: _Run, nodes: int) -> Iterator[tuple[str, str]]:
+def _percentiles(times_ms: list[float]) -> str:
+    cuts = quantiles(times_ms, n=100, method="inclusive")
+    return f"{cuts[49]:.2f}, {cuts[94]:.2f}, {cuts[98]:.2f}"
+
+
+def _rates(run: _Run, nodes: int, seconds: float) -> Iterator[tuple[str, str]]:
     run.fill("Manual", nodes)
     began = time.monotonic()
     run.execute(_DELETE, cutoff=run.cutoff_ms)
     manual_s = time.monotonic() - began
     yield "`IN TRANSACTIONS`, nodes/s", f"{nodes / manual_s:,.0f}"
     run.fill("Session", nodes)
-    began = time.monotonic()
-    run.expire("Session", nodes)
-    expiry_s = time.monotonic() - began
-    yield "Expiry, nodes/s", f"{nodes / expiry_s:,.0f} ({manual_s / expiry_s:.2f} times)"
+    run.execute(_SET, index="Session")
+    idle_rate = run.rate_until(nodes)
+    yield "Expiry, nodes/s", f"{idle_rate:,.0f} ({idle_rate * manual_s / nodes:.2f} times)"
     run.execute("CALL kotoba.expiry.remove('Session')")  # the next policy then starts at once
+    yield from _light_reads(run, nodes, seconds, idle_rate)
+
+
+def _light_reads(
+    run: _Run, nodes: int, seconds: float, idle_rate: float
+) -> Iterator[tuple[str, str]]:
+    run.fill("Visit", nodes)
+    idle_ms, total = run.read_for(seconds, _LIGHT_INTERVAL_S), run.expired() + nodes
+    yield "Five reads a second when idle: median, p95, p99, ms", _percentiles(idle_ms)
+    run.execute(_SET, index="Visit")
+    with ThreadPoolExecutor(1) as pool:
+        sweep = pool.submit(run.rate_until, total)
+        beside_ms = run.read_until(sweep.done, _LIGHT_INTERVAL_S)
+    slowdown, rate = median(beside_ms) / median(idle_ms), sweep.result()
+    yield "The same beside expiry", f"{_percentiles(beside_ms)} (median {slowdown:.2f} times)"
+    yield (
+        "Expiry beside five reads a second, nodes/s",
+        f"{rate:,.0f} ({rate / idle_rate:.2f} of its idle rate)",
+    )
+    run.execute("CALL kotoba.expiry.remove('Visit')")
 
 
 def _reads(run: _Run, nodes: int, seconds: float) -> Iterator[tuple[str, str]]:
-    run.execute("CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE")
-    run.execute(_FILL.format("Account"), count=_KEYS, first=0)
     run.fill("Token", nodes)
-    yield "Reads when idle: median, p95, p99, ms", run.read_for(seconds)
+    yield "Reads when idle: median, p95, p99, ms", _percentiles(run.read_for(seconds))
     before = run.expired()
     run.execute(_SET, index="Token")
-    yield "Reads beside expiry: median, p95, p99, ms", run.read_for(seconds)
+    yield "Reads beside expiry: median, p95, p99, ms", _percentiles(run.read_for(seconds))
     expired = run.expired() - before
     remark = " (it ended early: use more nodes)" if expired == nodes else ""
     yield "Expiry beside reads, nodes/s", f"{expired / seconds:,.0f}{remark}"

@@ -9,5 +9,5 @@ from benchmarks.operations import expiry
 @pytest.mark.process
 def test_every_figure_is_measured():
     figures = dict(expiry.measure(400, 0.2, collect=True))
-    assert len(figures) == 7
+    assert len(figures) == 10
     assert figures["The same after garbage collection"].startswith("0, ")
