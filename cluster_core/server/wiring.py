@@ -375,7 +375,7 @@ class Subsystems(ABC):
         """Create the registry of running Cypher transactions, and the statement statistics."""
         slow_ms = self.config.limits.slow_statement_ms
         self.activity = ClusterActivity(
-            ActivityRegistry(self.node_id, incarnation, self.wall, slow_ms),
+            ActivityRegistry(self.node_id, incarnation, self.wall, slow_ms, self.host.pacer),
             self.rpc,
             lambda: self.member_directory.members.present,
         )

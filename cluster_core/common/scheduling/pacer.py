@@ -3,7 +3,9 @@
 The scheduler (``scheduler.py``) is not enough for index builds, imports, rebalancing and the like.
 They run on all servers at once, and much of their cost is replication, which never gives way. A
 small request needs responses from several of those servers. So while requests keep arriving
-anywhere, which heartbeats tell, all kinds of background work together get ``SHARE`` of the time.
+anywhere, which heartbeats tell, all kinds of background work together get the time that clients
+leave idle, and at least ``SHARE``. A request occupies ``REQUEST_S`` plus its own duration, so a
+client that never pauses leaves nothing idle, however fast or slow its requests are.
 
 Work pays after each slice, by a rest. A kind may also have a *ceiling*, which holds on an idle
 cluster too, and a *floor*, which it gets however many others share the budget.
@@ -13,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from bisect import bisect
 from collections import deque
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -46,6 +49,9 @@ FLOOR: Final = 0.02
 REQUESTS_MIN: Final = 4
 WINDOW_S: Final = 2.0
 """Work is paced if the cluster has had so many requests in this time."""
+REQUEST_S: Final = 0.02
+"""The unit of client load. It is several times the cost of a small request, as headroom."""
+_REQUESTS_MAX: Final = round(WINDOW_S / REQUEST_S)
 EVALUATION_WEIGHT: Final = 1.2
 """A step that evaluates and proposes counts for more, since its replication follows."""
 REST_S_MAX: Final = 1.0
@@ -73,11 +79,13 @@ class Pacer:
 
     def __init__(self) -> None:
         self.requests = 0
-        """The count of this server's reads and writes for clients, other than paced batches."""
+        """The count of this server's reads and writes for clients, other than paced batches,
+        plus their duration in units of ``REQUEST_S``."""
+        self._uncounted_s = 0.0
         self.ran_s: Final[dict[Work, float]] = dict.fromkeys(get_args(Work), 0.0)
         self.waited_s: Final = dict(self.ran_s)
         self._counts: dict[str, int] = {}
-        self._arrivals = deque([-math.inf], REQUESTS_MIN)
+        self._arrivals = deque([-math.inf] * _REQUESTS_MAX, _REQUESTS_MAX)
         self._paid_until = -math.inf
         """The time at which the budget has paid for all work so far."""
         self._ceilings_paid_until: dict[tuple[Work, str], float] = {}
@@ -87,12 +95,25 @@ class Pacer:
     def note_requests(self, server: str, count: int) -> None:
         """Take note of the :attr:`requests` of a server, this one included."""
         if (new := count - self._counts.get(server, count)) > 0:
-            self._arrivals.extend([_now()] * min(new, REQUESTS_MIN))
+            self._arrivals.extend([_now()] * min(new, _REQUESTS_MAX))
         self._counts[server] = count
+
+    def note_duration(self, elapsed_s: float) -> None:
+        """Count the time of a request that has ended. A lone long one does not start pacing."""
+        self._uncounted_s += elapsed_s
+        if self._uncounted_s >= REQUEST_S:
+            units, self._uncounted_s = divmod(self._uncounted_s, REQUEST_S)
+            if self.is_active:
+                self.requests += int(min(units, _REQUESTS_MAX / REQUESTS_MIN))
 
     @property
     def is_active(self) -> bool:
-        return _now() < self._arrivals[0] + WINDOW_S
+        return _now() < self._arrivals[-REQUESTS_MIN] + WINDOW_S
+
+    @property
+    def share(self) -> float:
+        """The fraction of the time that paced work gets now."""
+        return max(SHARE, bisect(self._arrivals, _now() - WINDOW_S) / _REQUESTS_MAX)
 
     def times_s(self) -> list[tuple[str, float, float]]:
         return [(work, ran_s, self.waited_s[work]) for work, ran_s in self.ran_s.items()]
@@ -144,7 +165,7 @@ class Pacer:
 
     def _paid_after(self, worked_s: float, weight: float = 1.0) -> float:
         now = _now()
-        paid_until = max(self._paid_until, now - worked_s) + weight * worked_s / SHARE
+        paid_until = max(self._paid_until, now - worked_s) + weight * worked_s / self.share
         return min(paid_until, now + REST_S_MAX)
 
     @asynccontextmanager

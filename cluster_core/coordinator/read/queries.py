@@ -17,6 +17,7 @@ from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.resources.tenants import OWNER, Slots
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.scheduling.scheduler import REQUEST
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
@@ -112,10 +113,13 @@ class Queries:
             if found is not None:
                 return found
         self._in_flight.acquire(tenant := OWNER.get().tenant)
+        began = now()
         try:
-            return await self._run(query, freshness, as_of, deadline, sought)
+            result = await self._run(query, freshness, as_of, deadline, sought)
         finally:
             self._in_flight.release(tenant)
+        self._pacer.note_duration(now() - began)
+        return result
 
     def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """Try the point-read fast path (``point_reads.py``)."""

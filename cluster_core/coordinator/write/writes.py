@@ -16,6 +16,7 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.types import NodeId, group_of, name_of
 from cluster_core.coordinator.write.admission import BATCH_COST_MAX, AdmittedWrite, WriteAdmission
 from cluster_core.coordinator.write.assembly import Assembler
@@ -210,13 +211,16 @@ class Writes:
         """
         check_batch(operations, self._limits)
         cost = min(len(operations), BATCH_COST_MAX)
-        admitted = self._enter(cost, is_paced=len(operations) > FEW_EDGES)
+        is_paced, began = len(operations) > FEW_EDGES, now()
+        admitted = self._enter(cost, is_paced=is_paced)
         try:
             outcomes = await self._batches.execute(
                 operations, eventual, idempotency_key, principal, deadline
             )
         finally:
             admitted.end()
+        if not is_paced:
+            self._router.host.pacer.note_duration(now() - began)
         for outcome in outcomes:
             self._count(outcome)
         return outcomes
@@ -234,7 +238,7 @@ class Writes:
         Raises the error of the first failed operation, with its ``index``.
         """
         check_storable(operations, self._router.cluster_version())
-        admitted = self._enter(len(operations))
+        admitted, began = self._enter(len(operations)), now()
         try:
             result = await self._transactions.execute(
                 operations, idempotency_key, principal, deadline
@@ -244,6 +248,7 @@ class Writes:
             raise
         finally:
             admitted.end()
+        self._router.host.pacer.note_duration(now() - began)
         self.processed += len(operations)
         return result
 

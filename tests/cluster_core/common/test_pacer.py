@@ -18,6 +18,7 @@ from cluster_core.common.scheduling.pacer import (
 from tests.simulation.harness.loop import SimLoop
 
 STEP_S = 0.01
+BUSY = 500
 
 
 async def step(pacer, until=None, step_s=STEP_S):
@@ -25,7 +26,7 @@ async def step(pacer, until=None, step_s=STEP_S):
         asyncio.get_running_loop().work(step_s)
 
 
-def duration_of(scenario, reads=REQUESTS_MIN):
+def duration_of(scenario, reads=BUSY):
     async def main():
         pacer, now = Pacer(), asyncio.get_running_loop().time
         for count in (100, 100 + reads):
@@ -39,7 +40,7 @@ def duration_of(scenario, reads=REQUESTS_MIN):
 
 @pytest.mark.parametrize(
     ("reads", "quiet_s", "rests"),
-    [(REQUESTS_MIN, 0, 4), (REQUESTS_MIN - 1, 0, 0), (99, WINDOW_S + 1, 0)],
+    [(BUSY, 0, 4), (REQUESTS_MIN - 1, 0, 0), (99, WINDOW_S + 1, 0)],
 )
 def test_concurrent_steps_rest_in_turn_only_while_there_are_requests(reads, quiet_s, rests):
     async def scenario(pacer, _):
@@ -80,10 +81,13 @@ async def slices(pacer, work, count, **shares):
     ("reads", "shares", "share"),
     [
         (0, {}, 1),
-        (REQUESTS_MIN, {}, SHARE),
+        (20, {}, 0.8),
+        (50, {}, 0.5),
+        (20, {"ceiling": 0.2, "floor": 0.05}, 0.2),
+        (BUSY, {}, SHARE),
         (0, {"ceiling": 0.5}, 0.5),
-        (REQUESTS_MIN, {"ceiling": 0.1}, 0.1),
-        (REQUESTS_MIN, {"ceiling": 0.5, "floor": 0.5}, 0.5),
+        (BUSY, {"ceiling": 0.1}, 0.1),
+        (BUSY, {"ceiling": 0.5, "floor": 0.5}, 0.5),
     ],
 )
 def test_a_task_gets_its_share(reads, shares, share):
@@ -93,6 +97,22 @@ def test_a_task_gets_its_share(reads, shares, share):
         assert pacer.waited_s["backups"] == pytest.approx(10 * STEP_S * (1 / share - 1))
 
     assert duration_of(scenario, reads) == 10 * STEP_S / share
+
+
+@pytest.mark.parametrize(
+    ("request_s", "pause_s", "share"),
+    [(0.002, 0.2, 0.9), (0.1, 0.3, 0.7), (0.002, 0, SHARE), (0.45, 0, SHARE), (5, 0, 1)],
+)
+def test_the_share_is_what_a_client_leaves_idle(request_s, pause_s, share):
+    async def scenario(pacer, began):
+        while asyncio.get_running_loop().time() < began + 3 * WINDOW_S:
+            await asyncio.sleep(pause_s + request_s)
+            pacer.requests += 1
+            pacer.note_duration(request_s)
+            pacer.note_requests("self", pacer.requests)
+        assert pacer.share == pytest.approx(share, abs=0.02)
+
+    duration_of(scenario, reads=0)
 
 
 def test_all_kinds_share_one_budget():

@@ -34,6 +34,7 @@ from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.common.scheduling.cancellation import Timeout, Timers
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.security.principals import Permission, Principal
 from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import IsolationLevel, NodeId, Timestamp
@@ -84,7 +85,10 @@ def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:
 class ActivityRegistry:
     """The running transactions of one server. ``incarnation`` differs for each start of it."""
 
-    def __init__(self, node_id: NodeId, incarnation: int, clock: Clock, slow_ms: int) -> None:
+    def __init__(
+        self, node_id: NodeId, incarnation: int, clock: Clock, slow_ms: int, pacer: Pacer
+    ) -> None:
+        self.pacer: Final = pacer
         self.node_id: Final = node_id
         self.clock: Final = clock
         self.slow_ms: Final = slow_ms
@@ -254,6 +258,8 @@ class Activity:
         """
         if elapsed_ms is None:
             elapsed_ms = 1000 * (self._registry.clock.steady_s() - self._statement_began_s)
+        if not isinstance(error, GeneratorExit):  # an abandoned coroutine has no event loop
+            self._registry.pacer.note_duration(elapsed_ms / 1000)
         if self.usage is not None:
             self.record(self.usage, elapsed_ms / 1000, has_failed=error is not None)
         if statement.on_end is not None:
