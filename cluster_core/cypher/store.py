@@ -562,6 +562,10 @@ class Schema(Protocol):
         """Return the indexes of :meth:`graph_stats` for these labels and types."""
         ...
 
+    def expedite_builds(self, indexes: Sequence[Index]) -> None:
+        """Suspend the pacing of the search indexes among ``indexes``, until the next poll."""
+        ...
+
     def discard_statistics(self, label: str | None) -> None:
         """Make this server sample a label and type again, or all of them."""
         ...

@@ -1,6 +1,7 @@
 """Pacing of one search index: its builds draw on the server's background budget (``pacer.py``).
 
-A build runs at full speed while it delays searches, since pacing it would invert their priority.
+A build runs at full speed while it delays searches or ``db.awaitIndexes()``, since pacing it would
+invert their priority.
 """
 
 from __future__ import annotations

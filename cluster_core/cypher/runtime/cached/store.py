@@ -167,6 +167,7 @@ class CachedStore:
     graph_stats = _forwarded(Store.graph_stats)
     ready_indexes = _forwarded(Store.ready_indexes)
     discard_statistics = _forwarded(Store.discard_statistics)
+    expedite_builds = _forwarded(Store.expedite_builds)
 
     steady_s = _forwarded(Store.steady_s)
     read_csv = _forwarded(Store.read_csv)

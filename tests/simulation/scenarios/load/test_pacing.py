@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from cluster_core.common.scheduling.pacer import Pacer
+from cluster_core.common.scheduling.pacer import SHARE, Pacer
 from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.coordinator.derived.search.pacing import BuildPacing
 from cluster_core.coordinator.write import writes
@@ -82,9 +82,16 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("has_clients", "is_awaited"), [(True, False), (True, True), (False, False)]
+    ("has_clients", "waiter"),
+    [
+        (True, None),
+        (True, "search"),
+        (True, "db.awaitIndexes()"),
+        (True, "db.awaitIndex('near')"),
+        (False, None),
+    ],
 )
-def test_a_search_index_build_is_paced_unless_a_search_waits(monkeypatch, has_clients, is_awaited):
+def test_a_search_index_build_is_paced_unless_a_statement_waits(monkeypatch, has_clients, waiter):
     apply = LocalIndex._apply
 
     async def slow_apply(*arguments):
@@ -93,18 +100,21 @@ def test_a_search_index_build_is_paced_unless_a_search_waits(monkeypatch, has_cl
 
     monkeypatch.setattr(LocalIndex, "_apply", slow_apply)
     monkeypatch.setattr(Pacer, "is_active", has_clients)
+    monkeypatch.setattr(Pacer, "share", SHARE)
 
     async def scenario(world):
         await settle(world)
         node = world.nodes[0]
         await cypher(node, "UNWIND range(1, 120) AS x CREATE (:Doc {v: [x]})")
         await cypher(node, INDEXES["near"])
-        while not (is_awaited or builds(node)):  # noqa: ASYNC110
+        if waiter not in (None, "search"):
+            await cypher(node, f"CALL {waiter}")
+        while not (waiter or builds(node)):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         assert await searched(node) == list(range(1, 10))
         pacer = node.cluster.node.host.pacer
         rests = pacer.waited_s["search_builds"] / pacer.ran_s["search_builds"]
-        assert rests > 3 if has_clients and not is_awaited else rests < 1
+        assert rests > 3 if has_clients and not waiter else rests < 1
 
     play_searched(scenario, 0)
 

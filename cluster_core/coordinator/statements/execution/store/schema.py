@@ -37,6 +37,11 @@ class StoreSchema(StoreCacheAccess):
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         return self._schema.ready(labels)
 
+    def expedite_builds(self, indexes: Sequence[Index]) -> None:
+        for index in indexes:
+            if index.state == "building" and (local := self._context.searches.local.get(index.id)):
+                local.pacing.note_delayed_search()
+
     def discard_statistics(self, label: str | None) -> None:
         self._context.sampler.discard(label)
 
