@@ -221,6 +221,9 @@ class Diagnostics:
                 for status in node.databases.expiry_statuses()
                 if status.is_behind or status.error
             ],
+            sparing_expiries=[
+                status for status in node.databases.expiry_statuses() if status.warning
+            ],
         )
 
 

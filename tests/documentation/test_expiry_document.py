@@ -43,7 +43,7 @@ def deleted_by(server):
 
 
 def test_the_examples_delete_what_is_due_also_after_a_failover(cluster):
-    sessions, removal, ttl = blocks_of(ROOT / "docs/use/expiry.md", "cypher")
+    sessions, valid, removal, ttl = blocks_of(ROOT / "docs/use/expiry.md", "cypher")
     address = f"neo4j://{cluster.nodes['node1'].bolt_address}"
 
     def run(script):
@@ -60,6 +60,7 @@ def test_the_examples_delete_what_is_due_also_after_a_failover(cluster):
         for statement in SETUP:
             admin.cypher(statement)
         run(sessions)
+        assert [row[0] for row in run(valid)[0]] == ["ada"]
         eventually(only_ada_is_left, 60)
         (sweeper,) = eventually(lambda: [*filter(deleted_by, cluster.nodes.values())], 60)
         assert [(row["name"], row["error"]) for row in run(removal)[0]] == [("sessions", None)]

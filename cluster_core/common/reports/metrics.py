@@ -126,6 +126,8 @@ class ExpiryStatus(msgspec.Struct, array_like=True):
     """The time for which the oldest remaining element had been due when it was last read."""
     is_behind: bool = False
     error: str | None = None
+    warning: str | None = None
+    """Set while numbers are spared as probable seconds. It quotes no data."""
 
 
 @dataclass(slots=True)

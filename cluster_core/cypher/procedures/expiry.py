@@ -71,7 +71,7 @@ async def _require_nothing_due(call: Invocation, due: DueElements) -> None:
 
 async def _warn_of_other_types(call: Invocation, due: DueElements) -> None:
     """Seek one value in each type's range of the index. Those ranges are normally empty."""
-    program = await call.prepare(due.search(1) if due.for_relationships else due.oldest())
+    program = await call.prepare(due.sample())
     for types, bound in _NEVER_DUE.items():
         with suppress(TooLarge):  # The range has more entries than a statement may read.
             if not (await call.run(program, call.store, {"cutoff": bound}, stream=False)).rows:
@@ -116,7 +116,8 @@ async def _list(call: Invocation) -> Records:
         status = statuses.get(index.id) or ExpiryStatus()
         last_run = None if status.last_run_ms is None else instant(status.last_run_ms)
         after, overdue = _duration(index.expires_after_ms or 0), _duration(status.overdue_ms)
-        records.append([index.name, after, last_run, status.deleted, status.error, overdue])
+        progress = [last_run, status.deleted, status.error, overdue, status.warning]
+        records.append([index.name, after, *progress])
     return records
 
 
@@ -150,6 +151,7 @@ TABLE: Final = (
             "deleted": Kind.INTEGER,
             "error": Kind.STRING,
             "overdue": Kind.DURATION,
+            "warning": Kind.STRING,
         },
         _list,
         "Lists the expiry policies, with their progress.",

@@ -1,32 +1,46 @@
-"""Diagnostic rule for expiry policies."""
+"""Diagnostic rules for expiry policies."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster_core.common.types import name_of
-from cluster_core.server.diagnostics.facts import Facts, Issue
+from cluster_core.common.reports.metrics import ExpiryStatus
+from cluster_core.common.types import NodeId, name_of
+from cluster_core.server.diagnostics.facts import Code, Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 
-__all__ = ["expiry_behind"]
+__all__ = ["expiry_behind", "expiry_in_seconds"]
 
 
 def expiry_behind(facts: Facts) -> Iterator[Issue]:
     """The error is omitted, since it may name an element that the viewer cannot read."""
     for server, report in sorted(facts.reports.items()):
         for policy in report.late_expiries:
-            if facts.databases is not None and policy.database not in facts.databases:
-                continue
             problem, action = "cannot delete all that is due", "Remove the cause, which this shows"
             if not policy.error:
                 problem = f"is {duration(policy.overdue_ms / 1000)} behind"
                 action = "If the delay keeps growing, delete the backlog with IN TRANSACTIONS"
-            yield Issue(
-                code="expiry_behind",
-                severity="warning",
-                summary=f"the expiry policy {policy.name} of database {policy.database} {problem}",
-                action=action,
-                command=f"kotoba --database {policy.database} cypher 'CALL kotoba.expiry.list()'",
-                nodes=[name_of(server)],
-                databases=[] if facts.databases is None else [policy.database],
-            )
+            yield from _if_visible(facts, server, policy, "expiry_behind", problem, action)
+
+
+def expiry_in_seconds(facts: Facts) -> Iterator[Issue]:
+    problem = "spares numbers before 1973, which look like seconds"
+    action = "Store milliseconds or zoned datetimes, and multiply those numbers by 1000"
+    for server, report in sorted(facts.reports.items()):
+        for policy in report.sparing_expiries:
+            yield from _if_visible(facts, server, policy, "expiry_in_seconds", problem, action)
+
+
+def _if_visible(
+    facts: Facts, server: NodeId, policy: ExpiryStatus, code: Code, problem: str, action: str
+) -> Iterator[Issue]:
+    if facts.databases is None or policy.database in facts.databases:
+        yield Issue(
+            code=code,
+            severity="warning",
+            summary=f"the expiry policy {policy.name} of database {policy.database} {problem}",
+            action=action,
+            command=f"kotoba --database {policy.database} cypher 'CALL kotoba.expiry.list()'",
+            nodes=[name_of(server)],
+            databases=[] if facts.databases is None else [policy.database],
+        )

@@ -68,6 +68,7 @@ Code = Literal[
     "index_conflicted",
     "index_missing",
     "expiry_behind",
+    "expiry_in_seconds",
     "restore_waits",
     "restoring",
     "restore_unprotected",
@@ -162,6 +163,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     search_indexes_too_large: int = 0
     shortages: list[Shortage] = []
     late_expiries: list[ExpiryStatus] = []
+    sparing_expiries: list[ExpiryStatus] = []
 
 
 class PartitionFacts(NamedTuple):

@@ -424,6 +424,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         with_report("node1", late_expiries=[ExpiryStatus("shop", "carts", error="too large")]),
         [("warning", "expiry_behind", "the expiry policy carts of database shop cannot delete")],
     ),
+    (
+        with_report("node1", sparing_expiries=[ExpiryStatus("shop", "carts", warning="seconds")]),
+        [("warning", "expiry_in_seconds", "the expiry policy carts of database shop spares")],
+    ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (
         around("node1", [], False, Certificate(5 * 86_400)),

@@ -36,6 +36,12 @@ def expires_without_the_duration(patch: pytest.MonkeyPatch) -> None:
     )
 
 
+def expires_seconds_as_milliseconds(patch: pytest.MonkeyPatch) -> None:
+    """A batch checks only the upper bound of its range."""
+    deletion = DueElements.deletion
+    patch.setattr(DueElements, "deletion", lambda self: deletion(self._replace(has_floor=False)))
+
+
 def expires_under_a_stale_policy(patch: pytest.MonkeyPatch) -> None:
     """A batch commits without asking the meta leader."""
 
@@ -96,6 +102,11 @@ def _mutant(broken: Break, rule: str, schedule: Any, message: str = "") -> Mutan
 
 
 MUTANTS = [
+    _mutant(
+        expires_seconds_as_milliseconds,
+        "a number before 1973 is spared until it is also due as seconds",
+        expiry.renew_in_seconds,
+    ),
     _mutant(
         expires_whatever_the_search_found,
         "the transaction that deletes an element reads that it is due",

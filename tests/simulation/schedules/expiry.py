@@ -116,6 +116,16 @@ async def renew_during_a_batch(world: World, label: str = "Session") -> None:
         await sessions.require(*renewed)
 
 
+async def renew_in_seconds(world: World) -> None:
+    """Between the search and its batch, a renewal writes seconds in place of milliseconds."""
+    sessions = await _sessions(world)
+    with held(Sweeper, "_delete") as calls:
+        await sessions.add(0, 2)
+        await world.until(calls.__len__, 10, "a batch begins")
+        await sessions.run("MATCH (e:Session {id: 0}) SET e.seen = timestamp() / 1000")
+    await sessions.require(0)
+
+
 async def renew_slowly(world: World) -> None:
     """A renewal holds its lock for longer than another writer would wait."""
     sessions = await _sessions(world)

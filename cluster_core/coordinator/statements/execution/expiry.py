@@ -35,7 +35,7 @@ from cluster_core.coordinator.statements.execution.retry import (
 )
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads.statistics import Sample
-from cluster_core.cypher.expiry import BATCH_MAX, DueElements, epoch_ms
+from cluster_core.cypher.expiry import BATCH_MAX, DueElements, ValueRange, intended_ms
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.store import GraphStatistics, Of
 from cluster_core.cypher.values import Datum, Element
@@ -61,6 +61,10 @@ SKIPPED_MAX: Final = 100
 """A policy's sweep ends when so many elements could not be deleted."""
 BEHIND_S: Final = 300
 """A policy is behind if its sweep has lasted this long, and an element is as much overdue."""
+_SPARED: Final = (
+    "some numbers lie before 1973 and look like seconds, so they are spared until they are due as "
+    "seconds too; store milliseconds or zoned datetimes"
+)
 
 
 class _PolicyChanged(NotFound):
@@ -97,7 +101,7 @@ class _SweepStore(SnapshotStore):
 
 
 class _Page(NamedTuple):
-    cutoff: Datum
+    values: ValueRange
     times_ms: dict[str, int]
     """By element id."""
     is_full: bool
@@ -111,6 +115,7 @@ class _Sweep:
     status: ExpiryStatus
     page_size: int
     began: float = field(default_factory=now)
+    has_checked_spared: bool = False
     skipped: set[str] = field(default_factory=set)
     sources: dict[str, str] = field(default_factory=dict)
     """The start nodes of the relationships in the current pages."""
@@ -161,11 +166,13 @@ class Sweeper:
         return self._wall.wall_ms()
 
     async def _advance(self, sweep: _Sweep) -> bool:
-        """Delete one page of each type, and record the outcome. Return True if more is due."""
+        """Delete one page of each range, and record the outcome. Return True if more is due."""
         status, error_before, has_more = sweep.status, sweep.status.error, False
         now_ms = self._now_ms()
         try:
             has_more = await self._delete_pages(sweep, now_ms)
+            if not (has_more and sweep.has_checked_spared):
+                await self._check_spared(sweep, now_ms)
             if not sweep.skipped:
                 status.error = None
         except _PolicyChanged:
@@ -177,9 +184,17 @@ class Sweeper:
             log.warning("expiry of %r in %s: %s", status.name, status.database, status.error)
         return has_more and len(sweep.skipped) < SKIPPED_MAX
 
+    async def _check_spared(self, sweep: _Sweep, now_ms: int) -> None:
+        status, values = sweep.status, sweep.due.spared(now_ms)
+        sample = await self._run(sweep, sweep.due.within(values).sample(), values._asdict())
+        if sample.rows and not status.warning:
+            log.warning("expiry of %r in %s: %s", status.name, status.database, _SPARED)
+        status.warning = _SPARED if sample.rows else None
+        sweep.has_checked_spared = True
+
     async def _delete_pages(self, sweep: _Sweep, now_ms: int) -> bool:
         sweep.sources.clear()
-        pages = [await self._search(sweep, cutoff) for cutoff in sweep.due.cutoffs(now_ms)]
+        pages = [await self._search(sweep, values) for values in sweep.due.ranges(now_ms)]
         self._note_oldest(
             sweep, [time for page in pages for time in await self._times(sweep, page)]
         )
@@ -187,7 +202,7 @@ class Sweeper:
             ids = [id_ for id_ in page.times_ms if id_ not in sweep.skipped]
             while ids:
                 size = self._sized(BATCH_MAX)
-                await self._delete(sweep, ids[:size], page.cutoff)
+                await self._delete(sweep, ids[:size], page.values)
                 del ids[:size]
         if any(page.is_full for page in pages):
             return True
@@ -198,41 +213,45 @@ class Sweeper:
     def _sized(self, size: int) -> int:
         return max(1, size // PACED_DIVISOR) if self._pacer.is_active else size
 
-    async def _search(self, sweep: _Sweep, cutoff: Datum) -> _Page:
+    async def _search(self, sweep: _Sweep, values: ValueRange) -> _Page:
         """Read a page of due elements. Large elements need smaller pages."""
+        due = sweep.due.within(values)
         while True:
             limit = self._sized(sweep.page_size) + len(sweep.skipped)
             try:
-                rows = (await self._run(sweep, sweep.due.search(limit), {"cutoff": cutoff})).rows
+                rows = (await self._run(sweep, due.search(limit), values._asdict())).rows
                 break
             except TooLarge:
                 if sweep.page_size == 1:
                     raise
                 sweep.page_size //= 2
         sweep.sources.update((id_, source) for _, id_, source in rows if source)
-        return _Page(cutoff, {id_: epoch_ms(value) for value, id_, _ in rows}, len(rows) == limit)
+        times_ms = {id_: intended_ms(value) for value, id_, _ in rows}
+        return _Page(values, times_ms, len(rows) == limit)
 
     async def _times(self, sweep: _Sweep, page: _Page) -> Iterable[int]:
         """Return times that include the oldest. For relationships, the page has to suffice."""
         if not page.is_full or sweep.index.for_relationships:
             return page.times_ms.values()
-        oldest = await self._run(sweep, sweep.due.oldest(), {"cutoff": page.cutoff})
-        return [epoch_ms(row[0]) for row in oldest.rows]
+        oldest = await self._run(
+            sweep, sweep.due.within(page.values).oldest(), page.values._asdict()
+        )
+        return [intended_ms(row[0]) for row in oldest.rows]
 
     def _note_oldest(self, sweep: _Sweep, times_ms: list[int]) -> None:
         status, cutoff_ms = sweep.status, self._now_ms() - sweep.due.after_ms
         status.overdue_ms = cutoff_ms - min([cutoff_ms, *times_ms])
         status.is_behind = min(status.overdue_ms / 1000, now() - sweep.began) >= BEHIND_S
 
-    async def _delete(self, sweep: _Sweep, ids: list[str], cutoff: Datum) -> None:
+    async def _delete(self, sweep: _Sweep, ids: list[str], values: ValueRange) -> None:
         """Halve a batch that is too large or too slow, down to the element that is at fault."""
         if len(sweep.skipped) >= SKIPPED_MAX:
             return
         half = len(ids) // 2
         timeout_ms = BATCH_TIMEOUT_MS if half else None
-        parameters = {"ids": ids, "cutoff": cutoff}
+        deletion, parameters = sweep.due.within(values).deletion(), {"ids": ids, **values._asdict()}
         try:
-            result = await self._run(sweep, sweep.due.deletion(), parameters, timeout_ms)
+            result = await self._run(sweep, deletion, parameters, timeout_ms)
         except (TooLarge, Conflict, OutcomeUnknown) as error:
             cause = error.detail
         else:
@@ -240,8 +259,8 @@ class Sweeper:
             self._metrics.deleted += result.rows[0][0]
             return
         if half:
-            await self._delete(sweep, ids[:half], cutoff)
-            await self._delete(sweep, ids[half:], cutoff)
+            await self._delete(sweep, ids[:half], values)
+            await self._delete(sweep, ids[half:], values)
         else:
             sweep.skipped.update(ids)
             sweep.status.error = f"skipped {len(sweep.skipped)}, such as {ids[0]}: {cause}"

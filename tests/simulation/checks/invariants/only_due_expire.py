@@ -21,6 +21,7 @@ from tests.simulation.harness.world import World
 __all__ = ["OnlyDueExpire"]
 
 _INTERVAL_S: Final = 0.1
+_YEAR_1973_MS: Final = (3 * 365 + 1) * 86_400_000
 
 
 class OnlyDueExpire:
@@ -57,6 +58,8 @@ class OnlyDueExpire:
         after_ms = min(self.after_ms.get(label, inf) for label in labels)
         seen = content["properties"].get("seen")
         seen_ms = seen.epoch_ns / 1e6 if isinstance(seen, DateTime) else seen
+        if type(seen) in (int, float) and seen < _YEAR_1973_MS:
+            seen_ms = max(seen, seen * 1000)
         is_due = type(seen_ms) in (int, float) and (
             seen_ms + after_ms <= self.now_ms() + self._offset_ms
         )

@@ -29,6 +29,7 @@ def test_only_due_elements_are_deleted(schedule):
         expiry.restore_what_has_expired,
         expiry.upgrade,
         expiry.renew_slowly,
+        expiry.renew_in_seconds,
         expiry.set_the_clock_ahead,
         partial(expiry.renew_during_a_batch, label="VISIT"),
         partial(expiry.end_a_policy_during_a_sweep, ending="DROP INDEX Session"),

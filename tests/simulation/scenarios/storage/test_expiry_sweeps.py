@@ -70,6 +70,35 @@ def test_a_sweep_with_nothing_due_reads_no_entry(monkeypatch, label):
     play_sweeps(scenario, label)
 
 
+@LABELS
+def test_seconds_are_spared_until_due_and_hold_up_nothing(monkeypatch, caplog, label):
+    async def warnings(sessions, server):
+        ((warning,),) = await sessions.run("CALL kotoba.expiry.list() YIELD warning")
+        codes = [issue.code for issue in await server.ask(KotobaCluster.issues)]
+        return bool(warning), [code for code in codes if code.startswith("expiry")]
+
+    async def scenario(sessions, server):
+        await sessions.expire_after(HOUR_MS)
+        await sessions.run(
+            f"UNWIND range(1, 300) AS i CREATE {sessions.pattern} "
+            "SET e.seen = timestamp() / [1000, 1000.0][i % 2] - 3600 + 5"
+        )
+        await sessions.add(0, 1, 2)
+        await asyncio.sleep(2)
+        assert await sessions.run(STATUS) == [[3, 0, None]]
+        assert await warnings(sessions, server) == (True, ["expiry_in_seconds"])
+        with held(expiry.Sweeper, "_delete") as calls:
+            await sessions.site.world.until(calls.__len__, 10, "the seconds are due")
+            assert await sessions.run(STATUS) == [[3, 0, None]]
+        await asyncio.sleep(3)
+        assert await sessions.run(STATUS) == [[303, 0, None]]
+        assert await warnings(sessions, server) == (False, [])
+
+    monkeypatch.setattr(expiry, "PAGE_MAX", 50)
+    play_sweeps(scenario, label, query_scanned_max=250)
+    assert caplog.text.count("look like seconds") == 1
+
+
 def test_other_types_and_a_namesake_relationship_never_expire():
     async def scenario(sessions, server):
         await sessions.run(
