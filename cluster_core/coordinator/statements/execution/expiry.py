@@ -20,6 +20,7 @@ import logging
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from math import ceil
 from typing import Final, NamedTuple
 
 from cluster_core.common.reports.activity import ClientInfo
@@ -51,8 +52,8 @@ log = logging.getLogger("kotoba.expiry")
 
 PAGE_MAX: Final = 10_000
 """The ids that one search returns. Policies take turns, page by page."""
-PACED_DIVISOR: Final = 5
-"""Pages and batches are so much smaller beside clients, whose requests may wait for a step."""
+PACED_BATCH_MAX: Final = 200
+"""Batches are smaller beside clients, whose requests may wait for a step."""
 BATCH_TIMEOUT_MS: Final = 10_000
 """A slower batch is halved. A single element gets the timeout of a statement."""
 LOCK_WAIT_S: Final = 0.5
@@ -201,7 +202,7 @@ class Sweeper:
         for page in pages:
             ids = [id_ for id_ in page.times_ms if id_ not in sweep.skipped]
             while ids:
-                size = self._sized(BATCH_MAX)
+                size = PACED_BATCH_MAX if self._pacer.is_active else BATCH_MAX
                 await self._delete(sweep, ids[:size], page.values)
                 del ids[:size]
         if any(page.is_full for page in pages):
@@ -210,14 +211,11 @@ class Sweeper:
         self._note_oldest(sweep, [time_ms for id_, time_ms in found if id_ in sweep.skipped])
         return False
 
-    def _sized(self, size: int) -> int:
-        return max(1, size // PACED_DIVISOR) if self._pacer.is_active else size
-
     async def _search(self, sweep: _Sweep, values: ValueRange) -> _Page:
-        """Read a page of due elements. Large elements need smaller pages."""
+        """Read a page of due elements. Large elements and busy clients need smaller pages."""
         due = sweep.due.within(values)
         while True:
-            limit = self._sized(sweep.page_size) + len(sweep.skipped)
+            limit = ceil(sweep.page_size * self._pacer.share) + len(sweep.skipped)
             try:
                 rows = (await self._run(sweep, due.search(limit), values._asdict())).rows
                 break
