@@ -141,3 +141,17 @@ def test_two_spellings_of_a_number_stay_text_only_under_the_name_of_a_code(tmp_p
     ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
     assert rows[0].properties == {"section_no": "2.20", "dose": 2.2}
     assert "--map 'dose=dose:string'" in source.hints[-1]
+
+
+def test_columns_that_disagree_on_the_decimal_mark_get_a_warning(tmp_path):
+    files = {"a.csv": 'price,floors\n2.25,"1,2"\n4.5,"1,3"\n'}
+    ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
+    assert rows[0].properties == {"price": 2.25, "floors": 1.2}
+    assert source.hints == (
+        "warning: floors was read with decimal commas, but price has decimal points; "
+        "--decimal . or --map 'floors=floors:string' keeps it as text",
+    )
+    for override in {"decimal": "."}, {"columns": ["floors=floors:string"]}:
+        ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True, **override)
+        assert rows[0].properties == {"price": 2.25, "floors": "1,2"}
+        assert "warning" not in str(source.hints)

@@ -194,7 +194,11 @@ def _with_types(source: Source, sample: Sample, fractions: defaultdict[str, Frac
         source,
         implied={**source.implied, **changed},
         notes=(*source.notes, *notes),
-        hints=(*_hints(source, sampled), *_text_cell_hints(source, sample)),
+        hints=(
+            *_decimal_warnings(surveys),
+            *_hints(source, sampled),
+            *_text_cell_hints(source, sample),
+        ),
     )
 
 
@@ -360,6 +364,19 @@ def _notes(columns: Iterable[Column]) -> list[str]:
         for chosen in {column.notation.decimal, column.notation.date_order} & meanings.keys():
             names.setdefault(str(chosen), []).append(str(column.name))
     return [meanings[chosen].format(", ".join(own)) for chosen, own in names.items()]
+
+
+def _decimal_warnings(surveys: Sequence[_Survey]) -> list[str]:
+    """Warn of decimal commas in a file that has decimal points: ``1,2`` may be a short list."""
+    numeric = [survey for survey in surveys if survey.kind in _NUMERIC]
+    point = next((survey.column.name for survey in numeric if "." in survey.proven), None)
+    return [
+        f"warning: {survey.column.name} was read with decimal commas, but {point} has decimal "
+        f"points; {'--decimal . or ' if survey.infers else ''}"
+        f"--map '{survey.sampled.text}={survey.column.name}:string' keeps it as text"
+        for survey in numeric
+        if point is not None and "," in survey.proven
+    ]
 
 
 def _text_cell_hints(source: Source, sample: Sample) -> list[str]:
