@@ -127,6 +127,8 @@ class Column:
     label: str = ""
     """A label that an id column gives to every node."""
     notation: Notation = _UNKNOWN_NOTATION
+    prefix: str = ""
+    """Precedes each value of an id column in the node's name, but not in its property."""
 
 
 def name_in(text: str) -> str:

@@ -70,6 +70,8 @@ class TableRows:
         parts = [list(map(str.strip if self._is_text else _name, texts[one])) for one in places]
         if not all(map(all, parts)):
             raise BadValue("empty")
+        if prefix := self._columns[places[0]].prefix:
+            parts.insert(0, [prefix] * len(parts[0]))
         return parts[0] if len(parts) == 1 else list(map("".join, zip(*parts, strict=True)))
 
     def _labels(self, texts: Sequence[Sequence[Any]]) -> Sequence[Any]:
@@ -176,10 +178,19 @@ def flat_fields(document: Any) -> dict[str, Any]:
     if not isinstance(document, dict):
         return {}
     if not _is_entity(document):
-        return document
+        return document["data"] if _is_dump_envelope(document) else document
     parts = _EDGE_KEYS if "source_cid" in document else _NODE_KEYS
     metadata = _METADATA if "cid" in document else ()
     return {k: value for k, value in document.items() if k not in parts and k not in metadata}
+
+
+def _is_dump_envelope(document: dict[str, Any]) -> bool:
+    """``arangodump`` may wrap each document or edge in an object with one of these types."""
+    return (
+        document.get("type") in (2300, 2301)
+        and isinstance(data := document.get("data"), dict)
+        and "_key" in data
+    )
 
 
 def _is_entity(document: dict[str, Any]) -> bool:
@@ -219,7 +230,7 @@ def _assemble(source: Source, line: int, fields: Any, *, joins: bool = False) ->
                 if role in names and not joins:
                     raise BadValue(f"another column is {HEADER_OF[role]} too")
                 if name := _name(field_):
-                    names[role] = (column.space, names.get(role, ("", ""))[1] + name)
+                    names[role] = (column.space, names.get(role, ("", column.prefix))[1] + name)
         except BadValue as error:
             why = why or f"{column.name or HEADER_OF[role]}: {error}"
     if source.kind == "nodes":

@@ -27,6 +27,7 @@ from kotoba_server.importer.model.columns import BadColumn, name_in, parse_colum
 from kotoba_server.importer.model.content import Cells, Table
 from kotoba_server.importer.model.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.importer.options import ImportOptions
+from kotoba_server.importer.planning.arango import with_document_handles
 from kotoba_server.importer.planning.end_kinds import with_end_spaces
 from kotoba_server.importer.planning.inference import with_shared_types
 from kotoba_server.importer.planning.paths import Match, matches
@@ -58,6 +59,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
             replace(source, notes=tuple(sample.notes))
             for source, sample in zip(sources, samples, strict=True)
         ]
+        sources = with_document_handles(sources, samples)
         sources = with_roles(sources, samples, has_foreign_keys=bool(options.foreign_keys))
         sources = with_end_spaces(sources, samples, options)
         sources = list(map(with_bracketed_lists, sources, samples))
