@@ -86,6 +86,8 @@ class Source:
     """The ID space of a node file whose id column planning found."""
     has_optional_ids: bool = False
     """If true, the ids come from a plain column, and a row whose id is taken is still written."""
+    has_nodes_elsewhere: bool = False
+    """True for edges if the command takes its nodes from other files."""
     notes: tuple[str, ...] = ()
     """Detected settings, as phrases for the user."""
     hints: tuple[str, ...] = ()

@@ -143,6 +143,7 @@ def with_roles(
         _resolve(end, nodes)
     for file in edges:
         _find_type(file)
+        _require_type(file, sources)
     return [
         replace(
             file.source,
@@ -470,3 +471,14 @@ def _find_type(file: _File) -> None:
         if not values or not values <= _DIRECTIONS:
             file.implied[found.field.key] = Column("type")
             return
+
+
+def _require_type(file: _File, sources: Sequence[Source]) -> None:
+    """Refuse a JSON graph whose edges have no type, before its nodes are written."""
+    source, roles = file.source, {column.role for column in file.implied.values()}
+    has_type = source.labels or "type" in roles or file.having("type")
+    if source.format != "json" or has_type or "start" not in roles or file.named("label"):
+        return
+    if any(other.kind == "nodes" and other.path == source.path for other in sources):
+        path = source.path if source.part is None else f"{source.path}#{source.part}"
+        raise BadSource(f"{source.path}: its edges have no type; add --edges TYPE={path}")

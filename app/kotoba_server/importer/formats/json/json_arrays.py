@@ -7,58 +7,33 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream, unpacked
 from kotoba_server.importer.formats.json.graphson import graphson_batches, is_graphson_edge
+from kotoba_server.importer.formats.json.json_layout import Keys, Layout, layout_of
 from kotoba_server.importer.formats.json.json_stream import JsonStream
-from kotoba_server.importer.formats.json.node_link import find_id_key, node_link_batches
+from kotoba_server.importer.formats.json.node_link import (
+    OBJECT_KEY,
+    find_id_key,
+    node_link_batches,
+    unwrapped,
+)
 from kotoba_server.importer.formats.signatures import head_of, is_cytoscape_list
 from kotoba_server.importer.model.content import Document, Documents, Graph
 from kotoba_server.importer.model.headers import declared_ids
-from kotoba_server.importer.model.sources import Source
+from kotoba_server.importer.model.sources import Kind, Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
-
-_Keys = tuple[str, ...]
-"""The keys that lead to a value."""
-
-_EDGE_KEYS: Final = ("links", "edges", "relationships", "rels")
-_DEPTH_MAX: Final = 2
-_LISTED_MAX: Final = 100
-
-
-@dataclass(slots=True)
-class _Layout:
-    """What a top-level object contains."""
-
-    arrays: dict[_Keys, bool] = field(default_factory=dict)
-    """The arrays of objects, and whether each has any."""
-    keys: list[str] = field(default_factory=list)
-    is_flat: bool = True
-
-    def graph(self) -> dict[str, _Keys] | None:
-        """Return the arrays of nodes and edges, if this is a graph.
-
-        If ``vertices`` or its edges are empty, the other array is an ordinary table.
-        """
-        filled = [keys for keys, has_any in self.arrays.items() if has_any]
-        for wanted, arrays in (("nodes", list(self.arrays)), ("vertices", filled)):
-            for *outer, name in arrays:
-                edges = [keys for key in _EDGE_KEYS if (keys := (*outer, key)) in arrays]
-                if name == wanted and len(edges) == 1:
-                    return {"nodes": (*outer, name), "edges": edges[0]}
-        return None
 
 
 def read(source: Source, raw: Stream) -> Documents | Graph:
     if "data" not in source.columns and is_cytoscape_list(head_of(source.path)):
         raise Unreadable("it is Cytoscape JSON in one list; group the elements as nodes and edges")
-    layout = _layout(source.path, source.stamp, source.options.encoding)
+    layout = layout_of(source.path, source.stamp, source.options.encoding)
     stream = JsonStream(unpacked(raw, refuse_bombs=False), source.options.encoding)
     if layout is None or (layout.is_flat and not layout.arrays):
         if source.part is not None:
@@ -66,45 +41,73 @@ def read(source: Source, raw: Stream) -> Documents | Graph:
         return Documents(stream.top_level_documents())
     if source.part is None and (graph := layout.graph()):
         documents = _documents(stream, graph[source.kind])
-        skipped = _skipped(layout, *graph.values())
+        skipped = layout.skipped(*graph.values())
         if _is_graphson(source, graph):
             return Graph(graphson_batches(source, documents), ["GraphSON", *skipped])
-        declared = tuple(declared_ids(source).items())
-        key = _id_key(
-            source.path, source.stamp, source.options.encoding, declared, tuple(source.columns)
-        )
-        by = "" if key == "id" else f", with nodes named by {repr(key) if key else 'position'}"
-        return Graph(node_link_batches(source, documents, key), [f"node-link form{by}", *skipped])
+        return _node_link(source, documents, skipped)
+    if graph := _keyed_graph(source, layout):
+        keys = graph[source.kind]
+        skipped = layout.skipped(*graph.values())
+        if source.kind == "nodes":
+            return _node_link(source, _documents(stream, keys), skipped)
+        return Documents(_records(source, stream, keys), [f"edges in {_name(keys)!r}", *skipped])
     keys = _chosen(source, layout)
-    return Documents(_documents(stream, keys), [f"array {_name(keys)!r}", *_skipped(layout, keys)])
+    if keys in layout.keyed:
+        return Documents(
+            _records(source, stream, keys), [f"object {_name(keys)!r}", *layout.skipped(keys)]
+        )
+    return Documents(_documents(stream, keys), [f"array {_name(keys)!r}", *layout.skipped(keys)])
 
 
 def holds_both(source: Source, raw: Stream) -> bool:
-    layout = _layout(source.path, source.stamp, source.options.encoding)
-    if source.part is not None or layout is None or (graph := layout.graph()) is None:
+    layout = layout_of(source.path, source.stamp, source.options.encoding)
+    if source.part is not None or layout is None:
         return False
-    return layout.arrays[graph["edges" if source.kind == "nodes" else "nodes"]]
+    named: Kind = "edges" if source.kind == "nodes" else "nodes"
+    if graph := layout.graph():
+        return layout.arrays[graph[named]]
+    graph = _keyed_graph(replace(source, kind=named), layout)
+    return source.kind in graph
 
 
 def check_syntax(source: Source) -> None:
     """Raise Unreadable unless the whole file is JSON."""
-    _layout(source.path, source.stamp, source.options.encoding)
+    layout_of(source.path, source.stamp, source.options.encoding)
 
 
-@lru_cache(maxsize=64)
-def _layout(path: Path, _stamp: object, encoding: str | None) -> _Layout | None:
-    """Check the syntax of the whole file, and describe it if it is a single object."""
-    with path.open("rb") as raw:
-        stream = JsonStream(unpacked(raw, refuse_bombs=True), encoding)
-        layout = None
-        if not stream.peek():
-            raise Unreadable("the file is empty")
-        if stream.peek() == "{":
-            _survey(stream, (), layout := _Layout())
-        while stream.peek():
-            stream.skip_items()
-            layout = None
-        return layout
+def _keyed_graph(source: Source, layout: Layout) -> dict[str, Keys]:
+    """Return the parts of a keyed graph that are imported if the command names ``source``.
+
+    An array of nodes is an ordinary table: an object ``links`` beside it may hold URLs.
+    """
+    graph = layout.keyed_graph() if source.part is None else {}
+    is_table = source.kind == "nodes" and graph.get("nodes") in layout.arrays
+    if source.kind not in graph or is_table:
+        return {}
+    is_whole = not source.has_nodes_elsewhere and all(map(layout.has_records, graph.values()))
+    return graph if is_whole else {source.kind: graph[source.kind]}
+
+
+def _node_link(source: Source, documents: Iterator[Document], skipped: list[str]) -> Graph:
+    declared = tuple(declared_ids(source).items())
+    key = _id_key(
+        source.path, source.stamp, source.options.encoding, declared, tuple(source.columns)
+    )
+    name = {None: "position", OBJECT_KEY: "their keys"}.get(key, repr(key))
+    by = "" if key == "id" else f", with nodes named by {name}"
+    return Graph(node_link_batches(source, documents, key), [f"node-link form{by}", *skipped])
+
+
+def _records(source: Source, stream: JsonStream, keys: Keys) -> Iterator[Document]:
+    """Yield the rows of a table. A record's key becomes its ``id``, unless it has one."""
+    for document in _documents(stream, keys):
+        if isinstance(document.value, dict):
+            fields = unwrapped(document.value, source.columns)
+            if OBJECT_KEY in fields:
+                fields.setdefault("id", fields.pop(OBJECT_KEY))
+            yield document._replace(value=fields)
+        else:
+            yield document
 
 
 @lru_cache(maxsize=64)
@@ -115,46 +118,31 @@ def _id_key(
     declared: tuple[tuple[str, bool], ...],
     mapped: tuple[str, ...],
 ) -> str | None:
-    layout = _layout(path, stamp, encoding)
+    layout = layout_of(path, stamp, encoding)
     assert layout is not None
-    graph = layout.graph() or {}
+    graph = layout.graph() or layout.keyed_graph()
+    if "edges" not in graph:
+        return OBJECT_KEY
+    declared += ((OBJECT_KEY, True),)
     return find_id_key(lambda kind: _array_in(path, encoding, graph[kind]), dict(declared), mapped)
 
 
-def _is_graphson(source: Source, graph: dict[str, _Keys]) -> bool:
+def _is_graphson(source: Source, graph: dict[str, Keys]) -> bool:
     if graph["nodes"][-1] != "vertices":
         return False
     with closing(_array_in(source.path, source.options.encoding, graph["edges"])) as edges:
         return is_graphson_edge(next(edges).value)
 
 
-def _array_in(path: Path, encoding: str | None, keys: _Keys) -> Generator[Document, None, None]:
+def _array_in(path: Path, encoding: str | None, keys: Keys) -> Generator[Document, None, None]:
     with path.open("rb") as raw:
         yield from _documents(JsonStream(unpacked(raw, refuse_bombs=False), encoding), keys)
 
 
-def _survey(stream: JsonStream, outer: _Keys, layout: _Layout) -> None:
-    for key in stream.items():
-        keys, first = (*outer, key), stream.peek()
-        if not outer and len(layout.keys) < _LISTED_MAX:
-            layout.keys.append(key)
-        if first == "[":
-            starts = set()
-            for _ in stream.items():
-                starts.add(stream.skip()[0])
-            layout.is_flat &= starts.isdisjoint("[{")
-            if keys in layout.arrays:
-                raise Unreadable(f"the key {key[:80]!r} occurs twice in one object")
-            if ("{" in starts or not starts) and len(layout.arrays) < _LISTED_MAX:
-                layout.arrays[keys] = bool(starts)
-        elif first == "{" and len(keys) < _DEPTH_MAX:
-            _survey(stream, keys, layout)
-        else:
-            layout.is_flat &= not outer or key == "/"
-            stream.skip()
-
-
-def _chosen(source: Source, layout: _Layout) -> _Keys:
+def _chosen(source: Source, layout: Layout) -> Keys:
+    for keys in (*layout.arrays, *layout.keyed):
+        if _name(keys) == source.part:
+            return keys
     arrays = [keys for keys, has_any in layout.arrays.items() if has_any] or list(layout.arrays)
     if not arrays:
         raise Unreadable(
@@ -163,9 +151,6 @@ def _chosen(source: Source, layout: _Layout) -> _Keys:
         )
     names = ", ".join(repr(_name(keys)) for keys in arrays[:10])
     if source.part is not None:
-        for keys in layout.arrays:
-            if _name(keys) == source.part:
-                return keys
         raise Unreadable(f"it has no array named {source.part!r}, only {names}")
     if len(arrays) > 1:
         example = f"{source.path}#{_name(arrays[0])}"
@@ -173,18 +158,18 @@ def _chosen(source: Source, layout: _Layout) -> _Keys:
     return arrays[0]
 
 
-def _name(keys: _Keys) -> str:
+def _name(keys: Keys) -> str:
     return ".".join(keys)
 
 
-def _skipped(layout: _Layout, *used: _Keys) -> list[str]:
-    names = [repr(key) for key in layout.keys if all(key != keys[0] for keys in used)]
-    return [f"skipped the keys {', '.join(names[:10])}"] if names else []
-
-
-def _documents(stream: JsonStream, keys: _Keys) -> Iterator[Document]:
+def _documents(stream: JsonStream, keys: Keys) -> Iterator[Document]:
     if not keys:
-        yield from stream.documents()
+        is_keyed = stream.peek() == "{"
+        for key in stream.items():
+            document = stream.document()
+            if is_keyed and isinstance(document.value, dict):
+                document = document._replace(value={OBJECT_KEY: key} | document.value)
+            yield document
         return
     for key in stream.items():
         if key == keys[0]:

@@ -20,8 +20,10 @@ from kotoba_server.importer.model.content import Batch, Document
 from kotoba_server.importer.model.rows import BadRow, Row
 from kotoba_server.importer.model.sources import Kind, Source
 
-__all__ = ["find_id_key", "name_of", "node_link_batches"]
+__all__ = ["OBJECT_KEY", "find_id_key", "name_of", "node_link_batches", "unwrapped"]
 
+OBJECT_KEY: Final = "\0key"
+"""The field that carries the key of a record in an object, as in JSON Graph Format 2."""
 _END_KEYS: Final = (
     *(("source", "target"), ("from", "to"), ("Source", "Target"), ("From", "To")),
     ("src", "dst"),
@@ -64,7 +66,7 @@ def _parts(element: dict[str, Any], mapped: Container[str]) -> _Parts:
 
     Its keys are never structure: an edge may have a property ``source`` as well as a source.
     """
-    fields = _unwrapped(element)
+    fields = unwrapped(element, {"metadata"} if "metadata" in mapped else ())
     inner = fields.get("properties")
     if not isinstance(inner, dict) or "/" in inner or "properties" in mapped:
         return fields, {}
@@ -79,9 +81,17 @@ def _conflict(fields: dict[str, Any], inner: dict[str, Any]) -> str | None:
     return None
 
 
-def _unwrapped(fields: dict[str, Any]) -> dict[str, Any]:
+def unwrapped(fields: dict[str, Any], kept: Container[str]) -> dict[str, Any]:
+    """Lift the properties out of the objects that wrap them, except out of ``kept``."""
+    metadata = fields.get("metadata")
+    if isinstance(metadata, dict) and "/" not in metadata and "metadata" not in kept:
+        fields = {name: value for name, value in fields.items() if name != "metadata"}
+        fields |= {
+            f"metadata.{name}" if name in fields else name: value
+            for name, value in metadata.items()
+        }
     for key in _WRAPPERS:
-        if isinstance(inner := fields.get(key), dict) and "/" not in inner:
+        if isinstance(inner := fields.get(key), dict) and "/" not in inner and key not in kept:
             outer = {name: value for name, value in fields.items() if name != key}
             if isinstance(place := outer.get("position"), dict):
                 del outer["position"]
@@ -100,6 +110,8 @@ def _node(
 ) -> Row:
     if (name := position if key is None else fields.get(key, inner.get(key))) is None:
         return BadRow(line, f"the node has no {key}")
+    if OBJECT_KEY in fields:
+        fields.setdefault("id", fields.pop(OBJECT_KEY))
     labels = fields.get("labels")
     if isinstance(labels, list) and all(isinstance(label, str) for label in labels):
         del fields["labels"]
