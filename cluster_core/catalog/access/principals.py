@@ -135,8 +135,18 @@ class Principals:
         if len(self._of_tokens) >= _TOKENS_MAX:
             self._of_tokens.clear()
         principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
+        if token.omits_groups and self._may_evade_denial(principal, token):
+            return None
         self._of_tokens[token] = principal
         return principal
+
+    def _may_evade_denial(self, principal: Principal, token: TokenRoles) -> bool:
+        """A token that reads nothing evades nothing. A missing role may have held a denial."""
+        possible = self.roles if token.possible is None else token.possible
+        omitted = (self.roles.get(name) for name in possible if name not in principal.roles)
+        return any(principal.may("match", database) for database in principal.privileges) and any(
+            role is None or any(rule.is_denial for rule in role.rules) for role in omitted
+        )
 
     def _resolve(self, user: User) -> Principal:
         principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)

@@ -40,6 +40,10 @@ class TokenRoles:
     names: tuple[str, ...]
     must_exist: bool
     """True if an operator's mapping names them. A missing role may then have held a denial."""
+    omits_groups: bool = False
+    """True if the provider left the groups out, as Entra ID does when there are too many."""
+    possible: frozenset[str] | None = None
+    """The roles that omitted groups could give. None stands for all."""
 
 
 @dataclass(frozen=True, slots=True)

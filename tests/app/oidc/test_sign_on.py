@@ -182,6 +182,29 @@ async def test_only_mapped_groups_count_and_their_roles_must_exist():
         assert await wire.ask(run("MATCH (n) RETURN n")) == [UNAUTHORIZED]
 
 
+@pytest.mark.parametrize("mapping", [None, {"temps": {"temps"}}])
+async def test_a_token_whose_groups_were_left_out_evades_no_denial(mapping, caplog):
+    async with serving(roles_by_group=mapping) as (server, provider):
+        overages = {"_claim_names": {"groups": "src1"}}, {"hasgroups": True}
+        tokens = [provider.token(groups=None, **claims) for claims in overages]
+        salaries = "MATCH (n) RETURN n.salary"
+        await server.administer(
+            "CREATE ({salary: 1})",
+            "CREATE ROLE temps",
+            "GRANT ACCESS ON DATABASE neo4j TO PUBLIC",
+            "GRANT MATCH {*} ON GRAPH neo4j TO PUBLIC",
+        )
+        assert [await server.ask(token, salaries) for token in tokens] == [[[1]], [[1]]]
+        assert caplog.text.count("group overage") == 2
+        await server.administer("DENY READ {salary} ON GRAPH * TO temps")
+        for token in tokens:
+            assert "group overage" in await server.ask(token, salaries)
+        without_groups = provider.token(groups=None, _claim_names={"address": "src1"})
+        assert await server.ask(without_groups, salaries) == [[1]]
+        await server.administer("REVOKE MATCH {*} ON GRAPH neo4j FROM PUBLIC")
+        assert await server.ask(tokens[0], "SHOW CURRENT USER YIELD roles") == [[["PUBLIC"]]]
+
+
 async def test_a_later_denial_applies_to_a_cached_token():
     async with serving() as (server, provider):
         headers = bearer(provider.token(groups=["reader", "temps"]))

@@ -7,6 +7,7 @@ checked for every request. Only a server with ``--oidc-file`` imports this modul
 from __future__ import annotations
 
 import asyncio
+import logging
 import sys
 import time
 from collections import OrderedDict
@@ -23,6 +24,8 @@ from kotoba_server.gateway.problems import TokenRefused
 from kotoba_server.settings.oidc import ProviderSettings, fingerprint
 
 __all__ = ["SingleSignOn", "VerifiedToken"]
+
+log = logging.getLogger("kotoba.oidc")
 
 LEEWAY_S: Final = 30
 """Allows for the difference between the provider's clock and ours."""
@@ -157,8 +160,26 @@ def _roles(claims: dict[str, Any], settings: ProviderSettings) -> TokenRoles:
     groups = [] if value is None else value if isinstance(value, list) else [value]
     if not all(isinstance(group, str) for group in groups):
         raise TokenRefused(f"The token's claim {claim} must be a string or a list of strings")
+    if not groups and _is_omitted(claim, claims):
+        log.warning(
+            "the identity provider %s left the claim %s out of a token of %s (group overage), "
+            "so its groups give no role",
+            settings.id,
+            claim,
+            claims["sub"],
+        )
+        possible = None if mapping is None else frozenset[str]().union(*mapping.values())
+        return TokenRoles((), must_exist=False, omits_groups=True, possible=possible)
     if mapping is None:
         names = set(map(sys.intern, groups))  # the cached tokens repeat them
     else:
         names = {role for group in groups for role in mapping.get(group, ())}
     return TokenRoles(tuple(sorted(names)), must_exist=mapping is not None)
+
+
+def _is_omitted(claim: str | None, claims: dict[str, Any]) -> bool:
+    """Detect a distributed claim (OpenID Connect Core 1.0, 5.6.2), or Entra ID's short form."""
+    distributed = claims.get("_claim_names")
+    if isinstance(distributed, dict) and claim in distributed:
+        return True
+    return claim == "groups" and claims.get("hasgroups") in (True, "true")
