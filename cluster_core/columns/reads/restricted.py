@@ -35,12 +35,12 @@ from cluster_core.columns.tables.adjacency import Adjacency
 from cluster_core.columns.tables.table import Kind, Table
 from cluster_core.columns.tables.value_index import IndexPart, ValueIndex
 from cluster_core.common.security.read_policy import ElementPolicy, ReadPolicy
-from cluster_core.common.types import Partition
+from cluster_core.common.types import Partition, Timestamp
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.masking import masked, masked_properties
 from cluster_core.graph.model.values import Value
 
-__all__ = ["RestrictedView"]
+__all__ = ["RestrictedView", "is_hidden_later"]
 
 _FILTERING_BYTES: Final = 32
 """The memory for an edge while the hidden ones are removed from its adjacency."""
@@ -257,6 +257,23 @@ class RestrictedView(LayeredView):
             index.base = await compute(table.base_end, partial(mask, index.base))
             index.tail = await compute(table.end - table.base_end, partial(mask, index.tail))
         return index
+
+
+def is_hidden_later(view: GraphView, policy: ReadPolicy, present: Timestamp) -> bool:
+    """Return True if labels that changed up to ``present`` may hide a part of a past ``view``.
+
+    A mask of kinds cannot express that, so the statement must read the store.
+    """
+    if view.generation.watermark < present:
+        return True
+    table, names = view.vertices, view.vertices.kinds.names
+    rows = (table.begin[table.base_end : table.end] > view.timestamp).nonzero()[0] + table.base_end
+    rows = rows[table.kind.take(rows) != table.kind.take(table.previous.take(rows))]
+    before, after = table.kinds_at(table.first.take(rows), view.timestamp), table.kind.take(rows)
+    is_relabelled = (before != after) & (before != 0) & (after != 0)
+    pairs = np.unique((before.astype(np.int64) * len(names) + after)[is_relabelled])
+    changes = (divmod(pair, len(names)) for pair in pairs.tolist())
+    return any(policy.nodes.hides_more(names[old], names[new]) for old, new in changes)
 
 
 def _kinds_of(table: Table, rows: Array) -> Iterator[Kind]:

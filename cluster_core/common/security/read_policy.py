@@ -7,6 +7,9 @@ The rules are Neo4j's:
 2. A relationship follows the same rule by its type, and both its ends must be visible.
 3. A property follows the same rule with ``READ``. A hidden property is absent.
 
+In a read of the past, a node must pass these rules with its labels of that time, and again with its
+latest ones.
+
 **The invariant:** a restricted user gets an administrator's answer on a copy of the graph without
 the hidden data. It is enforced at the two places where a statement reads: the store
 (``statements/reads/restricted_reader.py``) and the column cache (``columns/reads/restricted.py``).
@@ -62,6 +65,12 @@ class ReadPolicy:
     def of(self, elements: Literal["nodes", "edges"]) -> ElementPolicy:
         return self.nodes if elements == "nodes" else self.edges
 
+    def may_hide_more_than(self, earlier: ReadPolicy | None) -> bool:
+        """Return True if a denial was added, or a grant removed."""
+        return earlier is None or any(
+            rule.is_denial == (rule in self.rules) for rule in self.rules ^ earlier.rules
+        )
+
 
 class _Scope(NamedTuple):
     """The labels or types on which one action is granted, and denied."""
@@ -98,6 +107,7 @@ class ElementPolicy:
         for rule in own:
             if rule.action == "read":
                 by_key.setdefault(rule.key, []).append(rule)
+        self.depends_on_names = any(rule.name is not None for rule in own)
         self._has_one_name = of == "edges"
         self._traverse = _Scope.of([rule for rule in own if rule.action == "traverse"])
         self._read = {key: _Scope.of(named + by_key[None]) for key, named in by_key.items()}
@@ -110,6 +120,13 @@ class ElementPolicy:
 
     def shows_all_keys(self, names: Collection[str]) -> bool:
         return all(scope.allows(names) for scope in self._read.values())
+
+    def hides_more(self, before: Collection[str], after: Collection[str]) -> bool:
+        """Return True if this change of a node's labels hides anything that was visible."""
+        scopes = self._traverse, *self._read.values()
+        return self.shows(before) and any(
+            scope.allows(before) and not scope.allows(after) for scope in scopes
+        )
 
     def shows_matches(self, searched: Collection[str]) -> bool | None:
         return self._for_matches(self._traverse, searched)

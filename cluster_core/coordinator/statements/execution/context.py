@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from cluster_core.catalog.schema.expiry_policies import ExpiryPolicies
 from cluster_core.catalog.schema.indexes import IndexTable
@@ -29,6 +29,7 @@ from cluster_core.coordinator.statements.activity.reports import StatementReport
 from cluster_core.coordinator.statements.execution.contention import Contention
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
 from cluster_core.coordinator.statements.reads.creation_order import ReplacedNonces
+from cluster_core.coordinator.statements.reads.latest_labels import LatestLabels
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -90,11 +91,13 @@ class StatementContext:
         timeout.
         """
 
-        async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
+        async def take(
+            deadline: float, as_of: Timestamp | None = as_of
+        ) -> tuple[Snapshot, ServedConsistency]:
             soon = min(deadline, in_ms(self.limits.timeout_ms))
             return await self.queries.lasting(freshness, as_of, soon)
 
-        return (SnapshotReader if self.policy is None else RestrictedReader)(
+        reader = (SnapshotReader if self.policy is None else RestrictedReader)(
             self.reads,
             self.indexes,
             self.columns,
@@ -105,6 +108,16 @@ class StatementContext:
             memory=self.governor.memory,
             policy=self.policy,
         )
+        if (
+            as_of is not None
+            and isinstance(reader, RestrictedReader)
+            and reader.policy.nodes.depends_on_names
+        ):
+            sources = self.reads, self.indexes, self.columns, self.limits, partial(take, as_of=None)
+            reader.latest = LatestLabels(
+                *sources, track_reads=False, lasting=True, policy=self.policy
+            )
+        return reader
 
     def reader_at(self, point: ReadPoint, *, track_reads: bool) -> SnapshotReader:
         """Create a reader for the snapshot of a statement that another server coordinates."""

@@ -21,6 +21,7 @@ from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.derived.search.sharded import ShardedSearcher
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
@@ -199,16 +200,21 @@ class IndexSearch:
         self, found: _Page, definition: IndexDefinition, query: IndexQuery
     ) -> _Page:
         """A hit does not tell which property has matched, so all indexed ones must be visible."""
-        if self._reader.policy is None:
+        if not isinstance(self._reader, RestrictedReader):
             return found
         policy, keys = self._reader.policy.of(query.of), properties_of(definition)
         await self._elements.load(element for element, _ in found)
-        return [
-            (element, score)
-            for element, score in found
-            if not element.deleted
-            and all(policy.shows_key(labels_of(element), key) for key in keys)
-        ]
+        found = [(element, score) for element, score in found if not element.deleted]
+        later = await self._reader.later_labels(node.id for node, _ in found if type(node) is Node)
+
+        def shows_keys(element: Element) -> bool:
+            names = labels_of(element)
+            latest = later.get(element.id, names)
+            return all(
+                policy.shows_key(names, key) and policy.shows_key(latest, key) for key in keys
+            )
+
+        return [(element, score) for element, score in found if shows_keys(element)]
 
 
 def _checked_for_clause(index: IndexDefinition | None, query: IndexQuery) -> IndexDefinition:

@@ -18,12 +18,13 @@ from msgspec.structs import replace
 from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Digest, EntityId, Name, Timestamp, id_of
+from cluster_core.coordinator.statements.reads.latest_labels import LatestLabels
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.cypher.store import Links, Search
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
-from cluster_core.graph.model.masking import masked, names_of
+from cluster_core.graph.model.masking import masked, masked_properties, names_of
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.pairs import Pair
@@ -55,6 +56,8 @@ class RestrictedReader(SnapshotReader):
     """A reader of the graph without the data that its policy hides."""
 
     policy: ReadPolicy
+    latest: LatestLabels | None = None
+    """Set for a read of the past, if the policy depends on labels."""
     _remembered_at: Timestamp = 0
 
     @cached_property
@@ -100,13 +103,19 @@ class RestrictedReader(SnapshotReader):
             self._require_whole(gather, "scanned")
 
     def _shows_key(self, search: Search, key: str) -> bool | None:
-        return self.policy.of(search.of).shows_key_of_matches(search.labels, key)
+        policy = self.policy.of(search.of)
+        is_shown = policy.shows_key_of_matches(search.labels, key)
+        return is_shown and policy.shows_key_of_matches(self._lasting_names(search), key)
+
+    def _lasting_names(self, search: Search) -> tuple[str, ...]:
+        """Return the searched labels or type, unless a match may have lost them since."""
+        return () if self.latest is not None and search.of == "nodes" else search.labels
 
     async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
         assert group_by in (None, GROUP_BY_LABEL)
         has_all_ends = search.of == "nodes" or self.policy.nodes.shows_matches(())
-        has_all = has_all_ends and self.policy.of(search.of).shows_matches(search.labels)
-        if has_all and search.where is None:
+        has_all = self.policy.of(search.of).shows_matches(self._lasting_names(search))
+        if has_all and has_all_ends and search.where is None:
             return await super().counts(search, group_by)
         total, by_name = 0, Counter[str]()
         async for page in self.pages(search, PAGE_MAX):
@@ -174,7 +183,30 @@ class RestrictedReader(SnapshotReader):
             return masked(entity, policy) if policy.shows(names_of(entity)) else None
 
         chunks = in_slices(entities, RECORDS_AT_A_TIME)
+        visible = [shown(entity) async for chunk in chunks for entity in chunk]
+        return visible if self.latest is None else await self._still_visible(visible)
+
+    async def _still_visible(self, entities: Sequence[Entity | None]) -> list[Entity | None]:
+        """Filter and mask nodes again, by their latest labels."""
+        policy = self.policy.nodes
+        later = await self.later_labels(
+            id_of(node.digest) for node in entities if type(node) is Vertex
+        )
+
+        def shown(entity: Entity | None) -> Entity | None:
+            if type(entity) is not Vertex or (labels := later.get(id_of(entity.digest))) is None:
+                return entity
+            properties = masked_properties(entity.properties, labels, policy)
+            return replace(entity, properties=properties) if policy.shows(labels) else None
+
+        chunks = in_slices(entities, RECORDS_AT_A_TIME)
         return [shown(entity) async for chunk in chunks for entity in chunk]
+
+    async def later_labels(self, nodes: Iterable[EntityId]) -> dict[EntityId, tuple[str, ...]]:
+        """In a read of the past, return the latest labels of the nodes that have changed since."""
+        if self.latest is None or not (ids := list(nodes)):
+            return {}
+        return await self.latest.changed_since(self.timestamp, ids, self.deadline)
 
     async def _hidden_nodes(self, ids: Iterable[EntityId]) -> set[EntityId]:
         """Return the hidden ones among stored nodes. Only their records have their labels."""
@@ -189,8 +221,11 @@ class RestrictedReader(SnapshotReader):
         loaded_bytes = self.loaded_bytes
         for chunk in in_chunks(unknown, RECORDS_AT_A_TIME):
             records = cast("list[Vertex | None]", await super().entities(VERTEX, chunk, chunk))
+            later = await self.later_labels(compress(chunk, records))
             for name, record in zip(chunk, records, strict=True):
                 is_visible = record is not None and self.policy.nodes.shows(record.labels)
+                if is_visible and name in later:
+                    is_visible = self.policy.nodes.shows(later[name])
                 answers[name] = remembered[name] = is_visible
         self.loaded_bytes = loaded_bytes  # they are no part of the result
         return {name for name, is_visible in answers.items() if not is_visible}

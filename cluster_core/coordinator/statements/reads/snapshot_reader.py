@@ -179,7 +179,7 @@ class SnapshotReader:
         policy: ReadPolicy | None = None,
     ) -> None:
         self.policy = policy
-        """Set exactly for a ``RestrictedReader``."""
+        """Set exactly for a ``RestrictedReader`` and its ``LatestLabels``."""
         self._memory = memory
         self.read_tracker = ReadTracker(reads.partitions) if track_reads else None
         self.snapshot: Snapshot | None = None

@@ -15,6 +15,7 @@ from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.values import Element as StoredElement
 from cluster_core.cypher.values import Node
+from cluster_core.scan.plan import FindNodes
 from tests.cluster_core.cypher.brute_force import LABELS, TYPES, VALUES, Element, Graph, Statement
 from tests.cluster_core.cypher.test_differential import change, check, create, graph_of
 from tests.cluster_core.cypher.town import rows_of
@@ -127,14 +128,22 @@ def _readable(policy, of, names, properties):
     return {key: properties[key] for key in properties if allows(policy, "read", of, names, key)}
 
 
-def _pruned(graph, policy):
+def _pruned(graph, policy, latest):
+    """``latest`` has the last labels of each node."""
+
     def copy(of, element, *ends):
         return Element(
             element.labels, _readable(policy, of, element.labels, element.properties), *ends
         )
 
     visible = (node for node in graph.nodes if allows(policy, "traverse", "nodes", node.labels))
-    nodes = {node: copy("nodes", node) for node in visible}
+    nodes = {
+        node: Element(
+            node.labels, _readable(policy, "nodes", latest[node], copy("nodes", node).properties)
+        )
+        for node in visible
+        if allows(policy, "traverse", "nodes", latest[node])
+    }
     edges = [
         copy("edges", edge, nodes[edge.source], nodes[edge.target])
         for edge in graph.edges
@@ -221,15 +230,26 @@ async def compare_aimed(node):
 async def compare_random(node, random):
     """An administrator runs each statement too, in case a shared structure has been masked."""
     await prepare(node, random)
-    history = []
+    history, digests, labels = [], {}, {}
     for _ in range(3):
         policy, now = random_policy(random), await node.execute_cypher("MATCH (n) RETURN count(*)")
         history.append((now.timestamp, await graph_of(node)))
+        labels |= (present := await _labels_by_digest(node))
+        digests.update(zip(history[-1][1].nodes, present, strict=True))
+        latest = {element: labels[digest] for element, digest in digests.items()}
         await compare_listed(node, policy)
         for _ in range(12):
             as_of, graph = random.choice([*history, *[(None, history[-1][1])] * 4])
             seed = random.random()
-            statement = Statement(Random(seed), _pruned(graph, policy))
+            statement = Statement(Random(seed), _pruned(graph, policy, latest))
             await check(node, statement, as_of, client=client_of(policy))
             await check(node, Statement(Random(seed), graph), as_of)
-        await change(node, random, True, 8)
+        for _ in range(8):
+            await change(node, random, True, 1)
+            labels |= await _labels_by_digest(node)
+
+
+async def _labels_by_digest(node):
+    """In the order of ``graph_of``."""
+    vertices = (await node.execute_query(FindNodes(limit=1_000))).rows
+    return {vertex.digest: vertex.labels for vertex in vertices}

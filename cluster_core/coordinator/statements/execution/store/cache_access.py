@@ -9,12 +9,13 @@ from typing import Final
 
 from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.primitives.arrays import Spend
-from cluster_core.columns.reads.restricted import RestrictedView
+from cluster_core.columns.reads.restricted import RestrictedView, is_hidden_later
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
+from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.results import with_elements
 from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
 from cluster_core.coordinator.statements.writes.elements import is_new
@@ -103,7 +104,11 @@ class StoreCacheAccess(StoreReads):
         loop = asyncio.get_running_loop()
         began = loop.time()
         point = await reader.point()
-        patience_s, limit_s = self._patience(cost, point, loop.time() - began)
+        latest = reader.latest if isinstance(reader, RestrictedReader) else None
+        present = point if latest is None else await latest.present(reader.deadline)
+        patience_s, limit_s = self._patience(cost, present, loop.time() - began)
+        if latest is not None and await cache.at(present, patience_s, limit_s) is None:
+            return None
         if (generation := await cache.at(point, patience_s, limit_s)) is None:
             return None
         gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
@@ -112,6 +117,9 @@ class StoreCacheAccess(StoreReads):
         try:
             await view.hold_vertices()
             if reader.policy is not None:
+                if latest is not None and is_hidden_later(view, reader.policy, present.timestamp):
+                    view.close()
+                    return None
                 view = RestrictedView(view, reader.policy)
             elif self.changes.touched:
                 view = await overlay_of(view, self.changes)
