@@ -9,16 +9,16 @@ caller, to whom rate limits and the audit log refer.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Final
 
 from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
-from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.security.principals import Permission, Principal
-from cluster_core.errors import PasswordChangeRequired
+from cluster_core.errors import PasswordChangeRequired, Terminated
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
@@ -72,6 +72,19 @@ def require_still(identity: Principal, used: Iterable[tuple[Permission, str]]) -
     for privilege, database in used:
         if not identity.may(privilege, database):
             raise Forbidden(f"The privilege {privilege} on database {database} has been revoked")
+
+
+def _require_no_less(
+    before: Principal, identity: Principal, used: Collection[tuple[Permission, str]]
+) -> None:
+    """Like :func:`require_still`. Also raise Terminated if unsent rows may have become hidden."""
+    require_still(identity, used)
+    for _, database in () if identity is before else used:
+        policy = None if database == SYSTEM_DATABASE else identity.policy_on(database)
+        if policy is not None and policy.may_hide_more_than(before.policy_on(database)):
+            raise Terminated(
+                "the transaction was terminated because its read privileges have changed"
+            )
 
 
 class Access:
@@ -235,10 +248,10 @@ class Access:
         if "impersonated" in state:
             state["identity"], target = identity, state["impersonated"]
             self.impersonate(scope, target.name, target.uid)
-            require_still(state["impersonated"], state.get("used", ()))
+            _require_no_less(target, state["impersonated"], state.get("used", ()))
         elif identity is not state["identity"]:  # a principal is immutable
             authorize(identity, need, database_of(scope))
-            require_still(identity, state.get("used", ()))
+            _require_no_less(state["identity"], identity, state.get("used", ()))
             state["identity"] = identity
 
     def lacks_key(self, scope: Scope) -> bool:
