@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
@@ -82,3 +82,21 @@ async def test_labels_that_hide_no_more_leave_the_past_in_the_cache(server, monk
     text = "MATCH (p) RETURN min(p.bio)"
     result = await server.execute_cypher(text, as_of=past, client=client_of(DENIALS))
     assert result.rows == [["sea 2"]]
+
+
+@pytest.mark.parametrize("consistency", ["strong", "eventual"])
+async def test_the_latest_versions_count_toward_no_limit(consistency, monkeypatch):
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
+    limits = LimitConfig(query_scanned_max=250, query_bytes_max=2 << 20)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as server:
+        await server.execute_cypher("UNWIND range(1, 100) AS id CREATE ({id: id})")
+        past = await now(server)
+        for change in "<= 10 SET p:Secret", "% 2 = 0 DELETE p", "> 0 SET p.bio = $bio":
+            await server.execute_cypher(f"MATCH (p) WHERE p.id {change}", {"bio": "x" * 50_000})
+        result = await server.execute_cypher(
+            "MATCH (p) RETURN count(p.id)",
+            as_of=past,
+            consistency=consistency,
+            client=client_of(DENIALS),
+        )
+        assert result.rows == [[90]]
