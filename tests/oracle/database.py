@@ -53,7 +53,7 @@ class Database:
 
     def run(self, case: Case) -> Outcome:
         self._load(case.graph)
-        answers = self._transact(case) if case.ending else [*map(self._commit, case.statements)]
+        answers = self._transact(case) if case.ending else [*map(self.commit, case.statements)]
         graph, schema = [], []
         if any(statement.may_write for statement in case.statements):
             graph = self.elements()
@@ -78,7 +78,8 @@ class Database:
     def elements(self) -> list:
         return self.rows(_ELEMENTS)
 
-    def _commit(self, statement: Statement) -> Answer:
+    def commit(self, statement: Statement) -> Answer:
+        """Run an auto-commit statement on the graph as it is."""
         query = Query(statement.text, timeout=_TIMEOUT_S)
         try:
             answer = answer_of(self._session.run(query, statement.parameters))

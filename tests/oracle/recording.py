@@ -20,10 +20,11 @@ CACHE: Final = ROOT / ".venv/cache/oracle"
 
 
 class Recording:
-    def __init__(self, folder: Path, version: str) -> None:
+    def __init__(self, folder: Path, version: str, *, with_apoc: bool = False) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        self.version = version
-        self._file = sqlite3.connect(folder / f"{version}.sqlite", timeout=60, isolation_level=None)
+        self.version, self.with_apoc = version, with_apoc
+        name = f"{version}-apoc" if with_apoc else version
+        self._file = sqlite3.connect(folder / f"{name}.sqlite", timeout=60, isolation_level=None)
         self._file.executescript(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;"
             "CREATE TABLE IF NOT EXISTS outcomes (key PRIMARY KEY, outcome)"

@@ -20,12 +20,20 @@ from tests.oracle.recording import Recording
 from tests.oracle.schedules import Schedule
 from tests.previous_release import extract, start_from
 
-__all__ = ["by_graph", "compare", "kotoba_server", "kotoba_url", "record"]
+__all__ = [
+    "bolt_url_of",
+    "by_graph",
+    "compare",
+    "kotoba_cluster",
+    "kotoba_server",
+    "kotoba_url",
+    "record",
+]
 
 _SETTINGS: Final = {"server.memory.pagecache.size": "128m", "dbms.cypher.min_replan_interval": "1h"}
 _PROGRESS_S: Final = 15
 
-_Sent = TypeVar("_Sent", Case, Schedule)
+_Sent = TypeVar("_Sent")
 
 
 def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Schedule] = ()) -> None:
@@ -38,7 +46,13 @@ def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Sche
     say(f"starting Neo4j {version}")
     with (
         tempfile.TemporaryDirectory(prefix="kotoba-oracle-") as home,
-        neo4j_server(Path(home), version, settings=_SETTINGS, jvm_options=QUICK_START) as server,
+        neo4j_server(
+            Path(home),
+            version,
+            settings=_SETTINGS,
+            jvm_options=QUICK_START,
+            with_apoc=recording.with_apoc,
+        ) as server,
     ):
         with connected(server.url) as database:
             for case in by_graph(new_cases, "Neo4j"):
@@ -55,10 +69,10 @@ def _is_answered(outcome: Outcome | None) -> bool:
 
 
 @contextmanager
-def kotoba_server(
+def kotoba_cluster(
     commit: str | None = None, *, compiles: bool = False, **options: object
-) -> Iterator[tuple[str, str]]:
-    """Run one server of a commit, or of the working tree. Yield its Bolt and HTTP URLs."""
+) -> Iterator[LocalCluster]:
+    """Run one server of a commit, or of the working tree."""
     cluster = LocalCluster(1, options={"partition_count": 2, **options}, bolt_port=free_run(1))
     with closing(cluster):
         if commit is not None:
@@ -67,7 +81,18 @@ def kotoba_server(
             _force_compilation(cluster.nodes["node1"].command)
         cluster.start()
         cluster.wait_settled(120)
-        yield f"bolt://{cluster.nodes['node1'].bolt_address}", cluster.urls[0]
+        yield cluster
+
+
+@contextmanager
+def kotoba_server(commit: str | None = None, **options: object) -> Iterator[tuple[str, str]]:
+    """Yield the Bolt and HTTP URLs of a :func:`kotoba_cluster`."""
+    with kotoba_cluster(commit, **options) as cluster:
+        yield bolt_url_of(cluster), cluster.urls[0]
+
+
+def bolt_url_of(cluster: LocalCluster) -> str:
+    return f"bolt://{cluster.nodes['node1'].bolt_address}"
 
 
 def _force_compilation(command: list[str]) -> None:

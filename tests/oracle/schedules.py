@@ -87,5 +87,10 @@ class Trace(NamedTuple):
         return sorted(event for event in self.events if not event.waits)
 
     @property
+    def ending(self) -> str:
+        """The results and the graph, without the waits, as a text that can be compared."""
+        return repr((self.results, self.graph))
+
+    @property
     def waited(self) -> set[int]:
         return {event.step for event in self.events if event.waits}

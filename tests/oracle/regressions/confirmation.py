@@ -11,8 +11,10 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-__all__ = ["DEVIATIONS_MIN", "Deviation", "Findings", "Trial", "against_all", "tallied"]
+__all__ = ["CONFLICT", "DEVIATIONS_MIN", "Deviation", "Findings", "Trial", "against_all", "tallied"]
 
+CONFLICT: Final = "listed conflict, "
+"""Begins the kind of a deviation that is counted, but is no regression."""
 DEVIATIONS_MIN: Final = 12
 _RUNS_PER_DEVIATION: Final = 6
 """A suspect that deviates more rarely is given up, which bounds the runs."""
@@ -26,10 +28,11 @@ class Deviation(NamedTuple):
 
 
 class Trial(NamedTuple):
-    """A case or a schedule, ready to run on both releases."""
+    """A case, schedule or workload, with its endless runs on an earlier release and the subject."""
 
-    run_previous: Callable[[], Any]
-    run_subject: Callable[[], Any]
+    release: str
+    previous: Iterator
+    subject: Iterator
     judge: Callable[[list, list], list[Deviation]]
     """Takes the runs of the previous release and of the subject. Without any of the former, it
     returns all that could turn out to be a regression."""
@@ -43,22 +46,24 @@ class Findings:
         self._samples = samples
         self.confirmed: dict[str, list[Deviation]] = {}
         self.similar: Counter[str] = Counter()
+        self.conflicts: Counter[str] = Counter()
         self.unconfirmed: list[Deviation] = []
 
     def examine(self, trial: Trial) -> None:
-        previous, subject = [], [trial.run_subject() for _ in range(trial.first_runs)]
+        previous, subject = [], [next(trial.subject) for _ in range(trial.first_runs)]
         while suspects := trial.judge(previous, subject):
             if len(previous) < len(subject):
-                previous.append(trial.run_previous())
+                previous.append(next(trial.previous))
                 continue
             new = [suspect for suspect in suspects if not self._has_samples(suspect.kind)]
             runs = max((suspect.runs for suspect in new), default=0)
             if runs >= DEVIATIONS_MIN or len(subject) >= runs * _RUNS_PER_DEVIATION:
-                self._add(suspects)
+                self._add(suspects, trial.release)
                 return
-            subject.append(trial.run_subject())
+            subject.append(next(trial.subject))
 
     def lines(self) -> Iterator[str]:
+        yield from (f"{kind}: {count}" for kind, count in sorted(self.conflicts.items()))
         for suspect in self.unconfirmed:
             yield f"too rare to confirm, {suspect.kind}"
             yield from (f"  {line}" for line in suspect.lines)
@@ -68,9 +73,15 @@ class Findings:
         yield f"regressions: {len(self.confirmed)} kinds"
 
     def _has_samples(self, kind: str) -> bool:
-        return len(self.confirmed.get(kind, ())) >= self._samples
+        return kind.startswith(CONFLICT) or len(self.confirmed.get(kind, ())) >= self._samples
 
-    def _add(self, suspects: list[Deviation]) -> None:
+    def _add(self, suspects: list[Deviation], release: str) -> None:
+        self.conflicts.update(kind for kind, _, _ in suspects if kind.startswith(CONFLICT))
+        suspects = [
+            Deviation(kind, runs, [f"against {release}:", *lines])
+            for kind, runs, lines in suspects
+            if not kind.startswith(CONFLICT)
+        ]
         rare = []
         for suspect in suspects:
             if self._has_samples(suspect.kind):

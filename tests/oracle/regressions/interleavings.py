@@ -26,6 +26,9 @@ _IDLE_S: Final = 6
 """Long enough for a waiter to pass an idle holder."""
 _IDLE_EVERY: Final = 25
 _BATCH_EVERY: Final = 4
+_WORK_S: Final = 0.9
+"""Longer than a small transaction's reservation of all that it has scanned."""
+_WORK_EVERY: Final = 5
 _GRAPH: Final = Graph(
     (f"UNWIND range(0, {_USERS - 1}) AS i CREATE (:User {{id: i, name: 'u' + i, n: 0}})",),
     ("CREATE CONSTRAINT user_id FOR (u:User) REQUIRE u.id IS UNIQUE",),
@@ -50,6 +53,7 @@ _STATEMENTS: Final = {
     "insert": ["CREATE (:«User {name: 'new', n: 0}¦User {id: 100@, n: 0}¦Audit {by: §}»)"],
     "MERGE": lines("""
         MERGE (u:User {id: «@¦100@»}) ON CREATE SET u.n = 0 ON MATCH SET u.n = u.n + 1«¦ RETURN u.n»
+        MERGE (u:User {id: @}) SET u.name = 'u@' RETURN u«¦.name»
         MERGE (t:Tag {name: 't@'})«¦ SET t.by = §»
         MATCH (u:User {id: @}), (v:User {id: 9}) MERGE (u)-[:FOLLOWS]->(v)
     """),
@@ -57,9 +61,35 @@ _STATEMENTS: Final = {
 }
 """``@`` stands for the id of a shared user, and ``§`` for the client's number."""
 _WRITES: Final = ("scan", "key", "insert", "MERGE")
+_SEARCH: Final = (
+    "MATCH (u:User« {name: 'u@'})¦ {name: 'u@', n: 0})¦) WHERE u.name «IN ['u@', 'x']¦<= 'u1'»"
+    "¦) WHERE toLower(u.name) = 'u@'»"
+    "« SET u.seen = 1¦ SET u.n = 1 RETURN u.id¦ DELETE u"
+    "¦ WITH u ORDER BY u.id LIMIT 1 SET u.n = 1 RETURN u.id»"
+)
+_ARRIVALS: Final = {
+    "a matching insert": "«CREATE¦CREATE¦MERGE» (:User {id: «1000¦-5», name: 'u@', n: 0})",
+    "a matching update": "MATCH (u:User {id: 50}) SET u.name = 'u@'",
+    "an unrelated insert": "CREATE (:«User {id: 1000, name: 'zed', n: 0}¦Audit {name: 'u@'}»)",
+}
 
 
 def schedules(chance: random.Random) -> Iterator[Schedule]:
+    mixed = _mixed(chance)
+    for number in count(1):
+        yield next(mixed) if number % _WORK_EVERY else _search_and_work(chance)
+
+
+def _search_and_work(chance: random.Random) -> Schedule:
+    """A client changes what it finds, and works for a moment. Another client writes meanwhile."""
+    topic, user = chance.choice([*_ARRIVALS, "a matching insert"]), str(chance.randrange(2))
+    search, arrival = (chosen(chance, t).replace("@", user) for t in (_SEARCH, _ARRIVALS[topic]))
+    meanwhile = chance.sample([Step("b", arrival), Step("a", Idle(_WORK_S))], 2)
+    steps = (Step("a", Begin()), Step("a", search), *meanwhile, Step("a", COMMIT))
+    return Schedule(steps, _GRAPH, f"work beside {topic}")
+
+
+def _mixed(chance: random.Random) -> Iterator[Schedule]:
     for number in count(1):
         topic, user = chance.choice([*_STATEMENTS, "scan"]), chance.randrange(_SHARED)
         if has_batch := number % _BATCH_EVERY == 0:

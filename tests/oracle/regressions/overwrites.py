@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from tests.oracle.cases import Case, Graph, single
+from tests.oracle.regressions.contexts import CONTEXTS, placed
 from tests.oracle.templates import chosen, lines
 
 __all__ = ["cases"]
@@ -30,6 +31,12 @@ _PARAMETERS: Final = {
     "new": {"state": "sent"},
     "state": "given",
 }
+_PAIRS: Final = "MATCH (x:Item)«-[r:NEXT]->¦<-[r:NEXT]-»(y)"
+_HOP: Final = "MATCH (x)«-[r]->¦<-[r]-»(y)"
+_TIED: Final = "«x.id % 5¦x.id % 3¦x.id % 3 DESC¦x.id % 5, elementId(x)»"
+"""Rows that tie share no element, so each order of a tie has the same result."""
+_UNWIND: Final = "UNWIND «xs¦xs¦reverse(xs)¦xs[0..]¦[n IN xs WHERE n.id < 9]» AS x"
+_INDEXED: Final = "UNWIND range(0, size(xs) - 1) AS i WITH xs[i] AS x"
 _STARTS: Final = {
     "rows without an order": lines("""
         MATCH (x:Item)<-[r:NEXT]-(y«¦:Item»)
@@ -45,6 +52,37 @@ _STARTS: Final = {
     "ordered rows": lines("""
         UNWIND «$ids¦[3, 2, 1]¦range(0, 4)» AS id MATCH (x:Item {id: id})«-[r]->¦<-[r]-»(y)
         MATCH (x:Item)-[r:NEXT]->(y) WITH * ORDER BY x.id«¦ DESC»
+    """),
+    "ties": lines(f"""
+        {_PAIRS} WITH * ORDER BY «{_TIED}¦x.id / 2»
+        {_PAIRS} WITH *, {{at: x.id, tag: «elementId(x)¦randomUUID()»}} AS m ORDER BY m.at
+    """),
+    "a sorted list": lines(f"""
+        MATCH (x:Item) WITH x ORDER BY x.id WITH collect(x) AS xs «{_UNWIND}¦{_INDEXED}» {_HOP}
+        WITH COLLECT {{ «UNWIND $ids AS id MATCH (n:Item {{id: id}}) RETURN n
+        …¦MATCH (n:Item) RETURN n ORDER BY n.id» }} AS xs «{_UNWIND}¦{_INDEXED}» {_HOP}
+        MATCH (n:Item) WITH collect(n.id) AS known
+        … UNWIND «[i IN $ids WHERE i IN known]¦range(0, size(known))» AS id
+        … MATCH (x:Item {{id: id}}) {_HOP}
+        MATCH p = (:Item {{id: 0}})-[*]->(:Item {{id: 6}}) WITH nodes(p) AS xs {_UNWIND} {_HOP}
+    """),
+    "a list with ties": lines(f"""
+        MATCH (x:Item) WITH x ORDER BY {_TIED} WITH collect(x) AS xs «{_UNWIND}¦{_INDEXED}» {_HOP}
+        MATCH (x:Item) WITH x ORDER BY «{_TIED}¦x.id / 2» WITH collect(x) AS xs {_UNWIND} {_HOP}
+    """),
+    "an unsorted list": lines(f"""
+        MATCH (x:Item) WITH collect(«¦DISTINCT »x) AS xs «{_UNWIND}¦{_UNWIND}¦{_INDEXED}» {_HOP}
+        WITH «COLLECT {{ MATCH (n:Item) RETURN n }}¦[(n:Item)-->() | n]» AS xs {_UNWIND} {_HOP}
+        {_PAIRS} WITH collect([x, r, y]) AS hops UNWIND hops AS hop
+        … WITH hop[0] AS x, hop[1] AS r, hop[2] AS y
+    """),
+    "rows of a procedure": lines(f"""
+        CALL apoc.cypher.run('{_PAIRS} RETURN x, r, y«¦ ORDER BY x.id¦ ORDER BY {_TIED}»', {{}})
+        … YIELD value WITH value.x AS x, value.r AS r, value.y AS y
+    """),
+    "repeated keys": lines(f"""
+        UNWIND «[1, 2, 1]¦[2, 2, 3, 1, 2]¦$ids + [3, 0]» AS id «MATCH¦MERGE» (x:Item {{id: id}})
+        … WITH x {_HOP}
     """),
 }
 _STATE: Final = lines("""
@@ -77,7 +115,7 @@ _BETWEEN: Final = {
     "an aggregation": f"WITH count(*) AS count {_AGAIN}",
     "a pattern": "WITH * MATCH (y«:Item¦:Item|Other¦:!Other»)",
 }
-_FEATURES: Final = ("plain writes", *_VALUES, *_WRAPPERS, *_BETWEEN)
+_FEATURES: Final = (*["plain writes"] * 4, *_VALUES, *_WRAPPERS, *_BETWEEN)
 
 
 def cases(chance: random.Random) -> Iterator[Case]:
@@ -102,6 +140,15 @@ def cases(chance: random.Random) -> Iterator[Case]:
         ]
         if feature in _BETWEEN:
             clauses.insert(max(place, 1), _BETWEEN[feature])
-        text = chosen(chance, " ".join((chance.choice(_STARTS[order]), *clauses)))
-        parameters = {name: value for name, value in _PARAMETERS.items() if f"${name}" in text}
-        yield single(text, parameters, graph=chance.choice(_GRAPHS), topic=f"{order}, {feature}")
+        rows = chosen(chance, chance.choice(_STARTS[order]))
+        yield _case(chance, rows, chosen(chance, " ".join(clauses)), f"{order}, {feature}")
+
+
+def _case(chance: random.Random, rows: str, writes: str, topic: str) -> Case:
+    text = f"{rows} {writes}"
+    parameters = {name: value for name, value in _PARAMETERS.items() if f"${name}" in text}
+    if chance.random() < 0.4:
+        context = chance.choice(CONTEXTS)
+        text = placed(chance, context, rows, "xry", writes, parameters)
+        topic += f", in {context}"
+    return single(text, parameters, graph=chance.choice(_GRAPHS), topic=topic)

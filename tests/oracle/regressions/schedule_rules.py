@@ -5,11 +5,11 @@
 2. If the two end with the same results and graph, regardless of waits, so must the subject.
 3. As an exception to 1, a transaction may fail with ``Outdated`` if the previous release gave it
    other results than Neo4j, or stored another graph.
-4. As an exception to 2, a commit may fail with ``Outdated`` if the previous release held back
-   another client that neither Neo4j nor the subject holds back. That client has then really written
-   first, and changed what the transaction had returned.
 
-Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must end as the previous
+Each earlier release is "the previous release" in turn. ``schedule_conflicts.py`` lists where two of
+them cannot both be matched.
+
+Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must end as the last
 release does: on this schedule, or with one client after the other, which corrects a wrong result.
 """
 
@@ -20,9 +20,10 @@ from functools import partial
 from itertools import permutations
 from typing import Final
 
-from tests.oracle.regressions.confirmation import Deviation, against_all
+from tests.oracle.regressions.confirmation import CONFLICT, Deviation, against_all
+from tests.oracle.regressions.schedule_conflicts import Suspect, conflict_of
 from tests.oracle.report import only_in
-from tests.oracle.schedules import COMMIT, Event, Idle, Schedule, Trace
+from tests.oracle.schedules import Event, Idle, Schedule, Trace
 
 __all__ = ["judge", "judge_without_neo4j", "serial_traces"]
 
@@ -30,9 +31,10 @@ _WIDTH: Final = 200
 
 
 def judge(
-    schedule: Schedule, neo4j: Trace, previous: list[Trace], subject: list[Trace]
+    schedule: Schedule, release: str, neo4j: Trace, previous: list[Trace], subject: list[Trace]
 ) -> list[Deviation]:
-    return against_all(partial(_regressions, schedule, neo4j), previous or [neo4j], subject)
+    compare = partial(_regressions, schedule, release, neo4j)
+    return against_all(compare, previous or [neo4j], subject)
 
 
 def judge_without_neo4j(
@@ -60,25 +62,27 @@ def serial_traces(schedule: Schedule, run: Callable[[Schedule], Trace]) -> Itera
 
 
 def _regressions(
-    schedule: Schedule, neo4j: Trace, previous: Trace, subject: Trace
+    schedule: Schedule, release: str, neo4j: Trace, previous: Trace, subject: Trace
 ) -> dict[str, list[str]]:
     found = {}
     if (index := _common_events(previous, subject)) < _common_events(previous, neo4j):
         expected, actual = previous.events[index], subject.events[index]
         if not _corrects(schedule, actual, neo4j, previous):
             found[_aspect(expected, actual)] = _contrast(expected, actual)
-    if _ending(previous) == _ending(neo4j) and not _is_overtaken(
-        schedule, neo4j, previous, subject
-    ):
+    if previous.ending == neo4j.ending:
         found = _other_ending(previous, subject) | found
-    return _reported(schedule, found)
+    conflicts = {}
+    for aspect in [*found]:
+        if name := conflict_of(Suspect(aspect, schedule, release, neo4j, previous, subject)):
+            conflicts[CONFLICT + name] = found.pop(aspect)
+    return _reported(schedule, found) | conflicts
 
 
 def _changes(
     schedule: Schedule, serial: Callable[[], Iterable[Trace]], previous: Trace, subject: Trace
 ) -> dict[str, list[str]]:
     found = _other_ending(previous, subject)
-    if found and _ending(subject) in map(_ending, serial()):
+    if found and subject.ending in (trace.ending for trace in serial()):
         found = {}
     if (index := _common_events(previous, subject)) < len(previous.events):
         expected, actual = previous.events[index], subject.events[index]
@@ -93,10 +97,6 @@ def _common_events(trace: Trace, other: Trace) -> int:
     return next((index for index, (a, b) in pairs if repr(a) != repr(b)), len(trace.events))
 
 
-def _ending(trace: Trace) -> str:
-    return repr((trace.results, trace.graph))
-
-
 def _corrects(schedule: Schedule, event: Event, neo4j: Trace, previous: Trace) -> bool:
     def seen(trace: Trace) -> str:
         own = [result for result in trace.results if schedule.steps[result.step].client == client]
@@ -104,18 +104,6 @@ def _corrects(schedule: Schedule, event: Event, neo4j: Trace, previous: Trace) -
 
     client = schedule.steps[event.step].client
     return event.error.endswith(".Outdated") and seen(previous) != seen(neo4j)
-
-
-def _is_overtaken(schedule: Schedule, neo4j: Trace, previous: Trace, subject: Trace) -> bool:
-    let_pass = {
-        schedule.steps[step].client for step in previous.waited - neo4j.waited - subject.waited
-    }
-    return any(
-        event.error.endswith(".Outdated")
-        and schedule.steps[event.step].action == COMMIT
-        and let_pass - {schedule.steps[event.step].client}
-        for event in subject.results
-    )
 
 
 def _other_ending(previous: Trace, subject: Trace) -> dict[str, list[str]]:

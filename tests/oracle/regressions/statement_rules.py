@@ -3,6 +3,8 @@
 1. Where the previous release agrees with Neo4j, the subject must agree.
 2. If the previous release stores one result on equal graphs with different CIDs, so must the
    subject, although it may be another one.
+
+Each earlier release is "the previous release" in turn.
 """
 
 from __future__ import annotations

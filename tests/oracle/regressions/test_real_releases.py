@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from benchmarks.neo4j_server import Neo4jMissing
@@ -56,14 +58,36 @@ def test_the_tester_sees_who_waits(tmp_path):
     assert (trace.waited, trace.graph) == ({2}, counter(7))
 
 
-def test_regressions_of_0_6_0_are_found(tmp_path, capsys):
-    releases = ["--previous", "eb5939c", "--subject", "87a07ad", "--cache", str(tmp_path)]
+@pytest.mark.parametrize(
+    ("release", "options", "kinds"),
+    [
+        (
+            "0.6.0",
+            ["--only", "^overwrites: rows without an order, plain writes$|^schedules: scan$"],
+            ["graph: ", "waits: "],
+        ),
+        (
+            "0.7.0",
+            [
+                "--only",
+                "^overwrites: (.*plain writes, in iterate|a list with ties, plain writes$)"
+                "|^schedules: work beside a matching insert|existing edge, one key",
+            ],
+            [
+                "graph: .* in iterate",
+                "graph: a list with ties",
+                "fails with Outdated: work beside a matching insert",
+                "CPU time: JSON batch",
+            ],
+        ),
+    ],
+)
+def test_the_regressions_of_a_release_are_found(release, options, kinds, tmp_path, capsys):
     try:
-        assert main([*releases, "--count", "0", "--overwrites", "12", "--schedules", "8"]) == 1
+        assert main(["--subject", release, "--schedules=50", f"--cache={tmp_path}", *options]) == 1
     except Neo4jMissing as error:
         missing("maven", str(error))
     except CommitMissing as error:
         missing("git-history", str(error))
     report = capsys.readouterr().out
-    assert "\ngraph: " in report
-    assert "\nwaits: " in report
+    assert [kind for kind in kinds if not re.search(f"(?m)^{kind}", report)] == [], report

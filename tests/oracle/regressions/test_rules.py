@@ -13,8 +13,18 @@ from tests.oracle.cases import Graph, single
 from tests.oracle.comparison import differences
 from tests.oracle.database import Outcome
 from tests.oracle.known import subject_of
-from tests.oracle.regressions import interleavings, overwrites, schedule_rules, statement_rules
+from tests.oracle.regressions import (
+    contexts,
+    cost_rules,
+    interleavings,
+    overwrites,
+    repeated_keys,
+    schedule_rules,
+    statement_rules,
+)
 from tests.oracle.regressions.confirmation import DEVIATIONS_MIN, Findings, Trial
+from tests.oracle.regressions.cost_rules import Cost
+from tests.oracle.regressions.workloads import Workload, workloads
 from tests.oracle.schedules import COMMIT, Batch, Begin, Event, Idle, Schedule, Step, Trace
 
 CASE = single("UNWIND $rows AS row SET x:A REMOVE y:A")
@@ -28,8 +38,8 @@ def stored(value, **answer):
 def examined(neo4j, previous, subject, findings=None):
     """Each release is an iterable of its outcomes, which is repeated."""
     findings = findings or Findings(samples=1)
-    runs = (partial(next, cycle(outcomes)) for outcomes in (previous, subject))
-    findings.examine(Trial(*runs, partial(statement_rules.judge, CASE, neo4j), first_runs=3))
+    judge = partial(statement_rules.judge, CASE, neo4j)
+    findings.examine(Trial("0.6.0", cycle(previous), cycle(subject), judge, first_runs=3))
     return findings
 
 
@@ -132,7 +142,7 @@ FAILS, STALE = {"error": OUTDATED}, {"rows": [["stale"]]}
         (trace(), trace(waits=True), trace(waits=True), []),
         (trace(), trace(waits=True), trace(written=FAILS), ["fails with Outdated"]),
         (trace(), trace(waits=True), trace("wrong"), ["graph"]),
-        (trace(), trace(waits=True), trace("other", ended=FAILS), []),
+        (trace(), trace(waits=True), trace("other", ended=FAILS), ["fails with Outdated"]),
         (trace(), trace(waits=True), trace(waits=True, ended=FAILS), ["fails with Outdated"]),
         (trace(), trace(), trace(ended=FAILS), ["fails with Outdated"]),
         # They differ in a result, which leaves the events before it.
@@ -144,7 +154,9 @@ FAILS, STALE = {"error": OUTDATED}, {"rows": [["stale"]]}
     ],
 )
 def test_a_schedule_is_judged_by_three_parties(neo4j, previous, subject, expected):
-    assert aspects(schedule_rules.judge(SCHEDULE, neo4j, [previous], [subject])) == expected
+    assert (
+        aspects(schedule_rules.judge(SCHEDULE, "0.6.0", neo4j, [previous], [subject])) == expected
+    )
 
 
 @pytest.mark.parametrize(
@@ -165,6 +177,45 @@ def test_a_batch_ends_as_before_or_as_in_a_serial_order(previous, subject, expec
     assert aspects(judge([previous], [subject])) == expected
 
 
+def test_a_listed_conflict_is_counted_and_excuses_nothing_else():
+    def findings_of(subject):
+        findings = Findings(samples=1)
+        judge = partial(schedule_rules.judge, SCHEDULE, "0.5.0", trace())
+        findings.examine(
+            Trial("0.5.0", cycle([trace("old", ended=FAILS)]), cycle([subject]), judge)
+        )
+        return findings.conflicts.total(), [*findings.confirmed]
+
+    assert findings_of(trace(waits=True)) == (1, [])
+    assert findings_of(trace(waits=True, written=FAILS)) == (0, ["waits: topic"])
+
+
+@pytest.mark.parametrize(
+    ("previous", "subject", "kinds"),
+    [
+        ([Cost(1)], [Cost(1.9)], []),
+        ([Cost(1)], [Cost(2)], ["CPU time: topic"]),
+        ([Cost(5), Cost(1)], [Cost(2)], ["CPU time: topic"]),
+        ([Cost(1)], [Cost(3)] * 5 + [Cost(1)], []),
+        ([Cost(0.001)], [Cost(0.003)], []),
+        ([Cost(1)], [Cost(0.5, failures=1)], ["failures: topic"]),
+        ([Cost(1, failures=1)], [Cost(3)], []),
+    ],
+)
+def test_twice_the_cpu_time_is_a_regression_if_it_repeats(previous, subject, kinds):
+    findings = Findings(samples=1)
+    judge = partial(cost_rules.judge, Workload(Batch([]), Graph(), "topic"))
+    findings.examine(Trial("0.7.0", cycle(previous), cycle(subject), judge, first_runs=2))
+    assert [*findings.confirmed] == kinds
+
+
+@pytest.mark.parametrize("corpus", [overwrites.cases, repeated_keys.cases])
+def test_a_corpus_reaches_each_context_and_is_known_to_write_there(corpus):
+    cases = [*islice(corpus(random.Random(0)), 100)]
+    assert {case.topic.partition(", in ")[2] for case in cases} == {"", *contexts.CONTEXTS}
+    assert all(case.statements[0].may_write for case in cases)
+
+
 def test_serial_traces_keep_the_numbers_of_the_steps():
     def run(schedule):
         events = [Event(n, rows=[[step.action]]) for n, step in enumerate(schedule.steps)]
@@ -177,7 +228,9 @@ def test_serial_traces_keep_the_numbers_of_the_steps():
         assert [result.rows for result in serial.results] == [[["a1"]], [["b1"]], None, [["a2"]]]
 
 
-@pytest.mark.parametrize("corpus", [overwrites.cases, interleavings.schedules])
+@pytest.mark.parametrize(
+    "corpus", [overwrites.cases, repeated_keys.cases, interleavings.schedules, workloads]
+)
 def test_a_seed_determines_a_corpus(corpus):
     first, again, other = ([*islice(corpus(random.Random(seed)), 30)] for seed in (1, 1, 2))
     assert first == again != other

@@ -1,0 +1,121 @@
+"""Starts the releases, and pairs each with the subject on cases, schedules and workloads.
+
+The subject's runs are shared by its pairings. An earlier release runs a case or a schedule only if
+the subject differs from Neo4j, so a further release costs little.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import cache, partial
+from itertools import tee
+from typing import Final
+
+import httpx
+
+from benchmarks.harness.usage import cpu_s
+from tests.oracle.cases import Case
+from tests.oracle.database import Database, Outcome, connected
+from tests.oracle.isolation_tester import IsolationTester, isolation_tester
+from tests.oracle.recording import Recording
+from tests.oracle.regressions import cost_rules, schedule_rules, statement_rules
+from tests.oracle.regressions.confirmation import Trial
+from tests.oracle.regressions.contexts import PLUGINS, without_plugin
+from tests.oracle.regressions.interleavings import SERVER_OPTIONS
+from tests.oracle.regressions.workloads import Workload
+from tests.oracle.runs import bolt_url_of, by_graph, kotoba_cluster, kotoba_server
+from tests.oracle.schedules import Schedule
+from tests.previous_release import PREVIOUS, PREVIOUS_REPORTS
+
+__all__ = ["RELEASES", "case_trials", "schedule_trials", "workload_trials"]
+
+RELEASES: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.6.0": "87a07ad", "0.5.0": "eb5939c"}
+"""The commit of each, newest first. A subject of None is the working tree."""
+_WITHOUT_PLUGINS: Final = {"0.6.0", "0.5.0"}
+_GRAPHS: Final = 3
+"""The equal graphs on which each case that may write runs at least."""
+_COST_PARTITIONS: Final = 8
+"""So many that most operations with two keys span partitions."""
+
+
+def case_trials(
+    cases: Sequence[Case], recording: Recording, releases: Sequence[str], subject: str | None
+) -> Iterator[Trial]:
+    with ExitStack() as stack:
+        runs_on = {name: stack.enter_context(_case_runner(name)) for name in (*releases, subject)}
+        for case in by_graph(cases, "Kotoba"):
+            judge = partial(statement_rules.judge, case, recording.get(without_plugin(case)))
+            first_runs = _GRAPHS if any(s.may_write for s in case.statements) else 1
+            shared = tee(runs_on[subject](case), len(releases))
+            for release, runs in zip(releases, shared, strict=True):
+                yield Trial(release, runs_on[release](case), runs, judge, first_runs)
+
+
+def schedule_trials(
+    schedules: Sequence[Schedule],
+    recording: Recording,
+    releases: Sequence[str],
+    subject: str | None,
+) -> Iterator[Trial]:
+    with ExitStack() as stack:
+        run_on = {name: stack.enter_context(_tester(name)).run for name in (*releases, subject)}
+        for schedule in by_graph(schedules, "Kotoba", "schedules"):
+            runs = {name: _repeated(run, schedule) for name, run in run_on.items()}
+            if schedule.needs_kotoba:
+                last = releases[0]
+                serial = cache(partial(list, schedule_rules.serial_traces(schedule, run_on[last])))
+                judge = partial(schedule_rules.judge_without_neo4j, schedule, serial)
+                yield Trial(last, runs[last], runs[subject], judge)
+                continue
+            neo4j = recording.get_trace(schedule)
+            for release, shared in zip(releases, tee(runs[subject], len(releases)), strict=True):
+                judge = partial(schedule_rules.judge, schedule, release, neo4j)
+                yield Trial(release, runs[release], shared, judge)
+
+
+def workload_trials(
+    workloads: Sequence[Workload], release: str, subject: str | None
+) -> Iterator[Trial]:
+    with _meter(release) as before, _meter(subject) as after:
+        for workload in by_graph(workloads, "Kotoba", "workloads"):
+            runs = (_repeated(measure, workload) for measure in (before, after))
+            yield Trial(release, *runs, partial(cost_rules.judge, workload), first_runs=2)
+
+
+@contextmanager
+def _case_runner(release: str | None) -> Iterator[Callable[[Case], Iterator[Outcome]]]:
+    has_plugins = release not in _WITHOUT_PLUGINS
+    options = {"plugins_dir": PLUGINS} if has_plugins else {}
+    with kotoba_server(RELEASES.get(release), **options) as (url, _), connected(url) as database:
+        yield lambda case: _outcomes(database, case if has_plugins else without_plugin(case))
+
+
+@contextmanager
+def _tester(release: str | None) -> Iterator[IsolationTester]:
+    with (
+        kotoba_server(RELEASES.get(release), **SERVER_OPTIONS) as urls,
+        isolation_tester(*urls) as tester,
+    ):
+        yield tester
+
+
+@contextmanager
+def _meter(release: str | None) -> Iterator[Callable[[Workload], cost_rules.Cost]]:
+    with (
+        kotoba_cluster(RELEASES.get(release), partition_count=_COST_PARTITIONS) as cluster,
+        connected(bolt_url_of(cluster)) as database,
+        httpx.Client(base_url=cluster.urls[0], trust_env=False) as http,
+    ):
+        yield partial(cost_rules.measure, database, http, lambda: sum(cpu_s(cluster)))
+
+
+def _outcomes(database: Database, case: Case) -> Iterator[Outcome]:
+    """Yield a case's outcomes on ever new copies of its graph. The first may be the loaded one."""
+    yield database.run(case)
+    yield from _repeated(database.run_anew, case)
+
+
+def _repeated(run: Callable, argument: object) -> Iterator:
+    while True:
+        yield run(argument)
