@@ -67,6 +67,7 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.locking.precision_locks import CandidateFilter, LockedStatement
 from cluster_core.replication.replica_tables import ReplicaTables
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
@@ -267,6 +268,7 @@ class Database:
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
         self.router.rpc.handle("fragment", self._serve_fragment, cancellable=True)
+        self.router.scope.claims.compile_filter = self._compile_filter
         self.queries = Queries(
             self.reads,
             self.follower_reads,
@@ -407,6 +409,9 @@ class Database:
     async def _serve_fragment(self, caller: NodeId, body: bytes) -> bytes:
         with owned_by(Owner(Tenant(self.name))):
             return await self.statements.serve_fragment(caller, body)
+
+    def _compile_filter(self, statements: list[LockedStatement]) -> CandidateFilter:
+        return self.statements.compile_filter(statements)
 
     def _deployment(self) -> Deployment:
         from cluster_core.coordinator.administration.context import Catalog

@@ -273,7 +273,10 @@ def _is_held(evaluation: Evaluation, claims: ClaimTable, writes: Writes) -> bool
     """Return True if ``writes`` touch the read set or the claim of another transaction."""
     if evaluation.held and conflicting_reader(evaluation, writes) is not None:
         return True
-    return bool(claims.holders) and claims.blocks(writes, evaluation.record, 0, detaches=False)
+    return bool(claims.holders) and (
+        claims.blocks(writes, evaluation.record, 0, detaches=False)
+        or claims.hold_back(writes, evaluation.record, 0) is not None
+    )
 
 
 def _held_against(

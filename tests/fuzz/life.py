@@ -180,7 +180,7 @@ async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
     for vertex in vertices:
         await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
     session = Session(node)
-    await session.run("MERGE (:Reserved {n: 1})")
+    await session.run("OPTIONAL MATCH (:Searched) MERGE (:Reserved {n: 1})")
     await asyncio.sleep(2 * LEASE_S)
     await session.rollback()
 

@@ -22,7 +22,7 @@ from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.values import Kind
 from cluster_core.graph.evaluation.node_usage import NodeUsage, usage_of
 
-__all__ = ["node_usage"]
+__all__ = ["node_usage", "parts_of"]
 
 _WITH_NODES: Final = Kind.ELEMENT | Kind.PATH | Kind.LIST | Kind.MAP
 _SCALAR_FUNCTIONS: Final = frozenset(
@@ -62,7 +62,7 @@ class _Analysis:
         """True for a slot that is never assigned a value with a node in it."""
 
     def visit(self, query: bound_tree.Query) -> None:
-        parts = list(_parts_of(query))
+        parts = list(parts_of(query))
         for part in parts:
             self._trace(part)
         for part in parts:
@@ -150,7 +150,7 @@ class _Analysis:
                 self._record_labels(term)
 
 
-def _parts_of(root: object) -> Iterator[object]:
+def parts_of(root: object) -> Iterator[object]:
     """Yield each clause, pattern and expression in ``root`` once, in the order of the text."""
     waiting, seen = [root], set[int]()
     while waiting:

@@ -157,7 +157,7 @@ class ExecutionContext:
         self.draws: dict[Hashable, Datum] = {}
         """The random values of the row that is being evaluated, which :meth:`resumed` repeats."""
         value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
-        self._unpaused_max = max(UNPAUSED_MAX, value_work)
+        self.unpaused_max = max(UNPAUSED_MAX, value_work)
         self.matcher = Matcher(limits, has_threads=governor.has_threads)
         self.prepare: Callable[[str, LimitConfig, str], Awaitable[Program]] | None = None
         """Prepares the dynamic Cypher of a procedure."""
@@ -269,7 +269,7 @@ class ExecutionContext:
     def charge(self, work: int) -> None:
         """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
-        if self.work > self._unpaused_max:
+        if self.work > self.unpaused_max:
             most = self.limits.cypher_value_bytes_max
             detail = "one expression processes too much data: split it with WITH, or UNWIND"
             raise TooLarge.beyond("cypher_value_bytes_max", most, detail)

@@ -28,13 +28,17 @@ import msgspec
 
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSetMatcher
-from cluster_core.replication.locking.claims import Claim, Writes, covering_keys, group_of_key
+from cluster_core.replication.locking.claims import Claim, Keys, Writes, covering_keys, group_of_key
+from cluster_core.replication.locking.precision_locks import FilterCompiler, PrecisionMatcher
 from cluster_core.storage import keys
 
 __all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder", "Tier"]
 
 BLOCKERS_MAX: Final = 16
 """A waiter learns of so many at a time."""
+
+PRECISION_LOCKS_MAX: Final = 64
+"""Further ones are ignored, because every write is tested against each."""
 
 COMMITS_MAX: Final = 1_024
 """The table remembers the last commit under so many released locks."""
@@ -63,6 +67,7 @@ class Blocker(msgspec.Struct, array_like=True, frozen=True):
     """The number of the statement that made the claim, or 0 for one that has responded."""
     held_ms: int | None
     """For how long the owner has had claims here. None if the claim is ahead in the queue."""
+    is_precision_lock: bool = False
 
 
 class Tier(IntEnum):
@@ -89,6 +94,7 @@ class Holder:
         "_matchers",
         "changed",
         "granted",
+        "held_back",
         "is_broken",
         "kept",
         "owner",
@@ -103,6 +109,8 @@ class Holder:
         self.statement = 0
         self.kept, self.granted = Claim(), Claim()
         self.wanted: Claim | None = None
+        self.held_back: set[bytes] = set()
+        """A key of each write that its precision lock has blocked, on which the writer waits."""
         self.rank = _Rank(Tier.NORMAL, owner.age)
         self.since = asyncio.get_running_loop().time()
         """When it first held a claim, or else first asked for one."""
@@ -119,7 +127,10 @@ class Holder:
             self.changed.set_result(None)
 
     def holds_against(self, claim: Claim) -> bool:
-        return claim.conflicts_with(self.granted) or claim.conflicts_with(self.kept)
+        return self.holds_back(claim) or any(map(claim.conflicts_with, (self.granted, self.kept)))
+
+    def holds_back(self, claim: Claim) -> bool:
+        return bool(self.held_back) and not self.held_back.isdisjoint(claim.writes)
 
     def reserves(self, writes: Writes, before: Callable[[bytes], bytes], *, detaches: bool) -> bool:
         if self._matchers is None:
@@ -147,6 +158,9 @@ class ClaimTable:
         self.holders: Final[dict[int, Holder]] = {}
         self._locked: dict[bytes, Holder] = {}
         self._reserving: dict[Holder, None] = {}
+        self._precision_locks: dict[Holder, PrecisionMatcher] = {}
+        self.compile_filter: FilterCompiler | None = None
+        """Set by the layer that knows Cypher."""
         self.writing: Final[dict[bytes, dict[Holder, None]]] = {}
         """The holders that write each key without a lock."""
         self._queue: list[Holder] = []
@@ -164,6 +178,17 @@ class ClaimTable:
             if holder is not own and holder.reserves(writes, before, detaches=detaches):
                 return True
         return False
+
+    def hold_back(
+        self, writes: Writes, before: Callable[[bytes], bytes], owner: int
+    ) -> Claim | None:
+        """If precision locks of others block ``writes``, return a claim that waits for them."""
+        blocked: Keys = {}
+        for holder, matcher in self._precision_locks.items():
+            if holder.owner.number != owner and (key := matcher.blocked_key(writes, before)):
+                holder.held_back.add(key)
+                blocked[key] = None
+        return Claim(writes=blocked) if blocked else None
 
     def has_held(self, owner: int, locks: Iterable[bytes]) -> bool:
         """Return True if ``owner`` has held one of ``locks`` without a change of leader.
@@ -258,12 +283,20 @@ class ClaimTable:
             holder.wanted.narrow(searches, reads)
         self._grant_next()
 
+    def lift(self, number: int) -> None:
+        """Drop the precision lock of an owner, which keeps its other claims."""
+        if (holder := self.holders.get(number)) is not None:
+            self._precision_locks.pop(holder, None)
+            holder.held_back.clear()
+            self._grant_next()
+
     def release(self, number: int, commit: Timestamp = 0) -> None:
         """Drop all that an owner has. ``commit`` is the timestamp of its changes, if any."""
         if (holder := self.holders.pop(number, None)) is None:
             return
         self._dequeue(holder)
         self._unindex(holder)
+        self._precision_locks.pop(holder, None)
         committed = self._committed
         for key in islice(_locks_of(holder), COMMITS_MAX) if commit else ():
             committed.pop(key, None)
@@ -283,16 +316,20 @@ class ClaimTable:
         """Return what the request of ``holder`` waits for: holders, or else the queue."""
         now, blockers = asyncio.get_running_loop().time(), list[Blocker]()
         for other, claim in islice(self._blockers(holder), BLOCKERS_MAX):
-            if claim is not other.wanted:
+            held_ms = int(1000 * (now - other.since))
+            if claim is None:
+                blockers.append(Blocker(other.owner, 0, held_ms, is_precision_lock=True))
+            elif claim is not other.wanted:
                 statement = 0 if claim is other.kept else other.statement
-                blockers.append(Blocker(other.owner, statement, int(1000 * (now - other.since))))
+                blockers.append(Blocker(other.owner, statement, held_ms))
             elif not blockers or blockers[-1].held_ms is None:
                 blockers.append(Blocker(other.owner, other.statement, None))
         return blockers
 
     # The queue.
 
-    def _blockers(self, holder: Holder) -> Iterator[tuple[Holder, Claim]]:
+    def _blockers(self, holder: Holder) -> Iterator[tuple[Holder, Claim | None]]:
+        """None stands for a precision lock."""
         if (wanted := holder.wanted) is None:
             return
         suspects: Iterable[Holder] = self.holders.values()
@@ -305,6 +342,9 @@ class ClaimTable:
                 if wanted.conflicts_with(claim):
                     yield other, claim
                     break
+        for other in self._precision_locks:
+            if other is not holder and other.holds_back(wanted):
+                yield other, None
         for other in self._queue:
             if other is holder:
                 break
@@ -330,6 +370,9 @@ class ClaimTable:
         else:
             holder.granted = claim
         self._index(holder, claim)
+        matchers = self._precision_locks
+        if claim.precision and (holder in matchers or len(matchers) < PRECISION_LOCKS_MAX):
+            matchers[holder] = PrecisionMatcher(claim.precision, self.compile_filter)
 
     def _enqueue(self, holder: Holder, claim: Claim) -> None:
         if holder.wanted is None:

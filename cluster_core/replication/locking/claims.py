@@ -23,9 +23,18 @@ from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, overlap, union
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.records import record_kind, record_labels
+from cluster_core.replication.locking.precision_locks import PrecisionLock
 from cluster_core.storage import keys
 
-__all__ = ["Claim", "Image", "Keys", "claim_of_writes", "covering_keys", "group_of_key"]
+__all__ = [
+    "Claim",
+    "Image",
+    "Keys",
+    "claim_of_writes",
+    "covering_keys",
+    "group_of_key",
+    "read_set_of",
+]
 
 Keys = dict[bytes, None]
 Writes = Sequence[tuple[bytes, bytes]]
@@ -70,9 +79,13 @@ class Claim(msgspec.Struct, array_like=True):
     predicates: list[PredicateRead] = []
     usage: NodeUsage | None = NO_USAGE
     """As in a read set."""
+    precision: PrecisionLock | None = None
+    """It conflicts with no claim, and outlasts :meth:`narrow`. A server of 0.7.0 ignores it."""
 
     def __bool__(self) -> bool:
-        return bool(self.locks or self.writes or self.images or self.is_reservation)
+        return bool(
+            self.locks or self.writes or self.images or self.is_reservation or self.precision
+        )
 
     @property
     def is_reservation(self) -> bool:
@@ -81,7 +94,7 @@ class Claim(msgspec.Struct, array_like=True):
     @property
     def is_everywhere(self) -> bool:
         """True if it concerns every partition."""
-        return bool(self.predicates or self.classes)
+        return bool(self.predicates or self.classes or self.precision)
 
     def listed(self) -> Iterator[bytes]:
         return chain(self.locks, self.writes, self.reads)
@@ -92,6 +105,7 @@ class Claim(msgspec.Struct, array_like=True):
         self.writes |= other.writes
         self.images = list(dict.fromkeys(self.images + other.images))
         self.changed = union(self.changed, other.changed)
+        self.precision = other.precision or self.precision
         if other.is_reservation:
             self.reads |= other.reads
             self.classes = _merged(self.classes, other.classes)
@@ -100,7 +114,7 @@ class Claim(msgspec.Struct, array_like=True):
 
     def narrow(self, searches: list[PredicateRead], reads: Collection[bytes] = ()) -> None:
         """Drop the reservation, except for ``searches`` and the keys ``reads``."""
-        self.predicates = searches if self.is_everywhere else []
+        self.predicates = searches if self.predicates or self.classes else []
         self.reads, self.classes = {key: None for key in reads if key in self.reads}, []
 
     def beyond(self, held: Claim) -> Claim:
@@ -113,7 +127,7 @@ class Claim(msgspec.Struct, array_like=True):
         if union(held.usage, self.usage) == held.usage:
             rest.reads = _without(self.reads, held.reads)
             rest.predicates = [read for read in self.predicates if read not in held.predicates]
-        return rest if rest.locks or rest.is_reservation else Claim()
+        return rest if rest.locks or rest.is_reservation else Claim(precision=self.precision)
 
     def shares(self, leaders: Mapping[GroupId, NodeId]) -> dict[NodeId, Claim]:
         """Return the part for each of ``leaders``, in the order of their names."""
@@ -158,7 +172,7 @@ class Claim(msgspec.Struct, array_like=True):
         """Return the read sets that no other write may touch, in any partition, besides locks."""
         read_sets = [ReadSet(0, [], [], self.classes)] if self.classes else []
         if self.reads or self.predicates:
-            read_sets.append(_read_set(0, self.reads, self.predicates, self.usage))
+            read_sets.append(read_set_of(0, self.reads, self.predicates, self.usage))
         return read_sets
 
     def read_sets(
@@ -177,7 +191,7 @@ class Claim(msgspec.Struct, array_like=True):
                 if predicates:
                     read_sets.append((group, ReadSet(since, [], [], predicates, usage)))
                 chunks = in_chunks(by_prefix.get(keys.group_prefix(group), ()), KEYS_PER_READ_SET)
-                read_sets += [(group, _read_set(since, chunk, [], usage)) for chunk in chunks]
+                read_sets += [(group, read_set_of(since, chunk, [], usage)) for chunk in chunks]
         return read_sets
 
 
@@ -207,7 +221,7 @@ def claim_of_writes(writes: Writes, before: Callable[[bytes], bytes]) -> Claim:
     return Claim(images=list(images), writes=dict.fromkeys(covering_keys(writes)), changed=None)
 
 
-def _read_set(
+def read_set_of(
     since: Timestamp, read: Collection[bytes], sieves: list[PredicateRead], usage: NodeUsage | None
 ) -> ReadSet:
     entries = [key for key in read if key[2] not in _ADJACENCY]

@@ -5,7 +5,7 @@ The life of a request::
     route ──▶ ask the next leader ──granted by all──▶ CURRENT or STALE
       ▲         ▲    │      │
       │         │    │      └─blocked─▶ probe the blockers ──▶ decide ──Fail──▶ WaitFailed
-      │         └────┼──────────Wait, Preempt, Requeue───────────┘
+      │         └────┼───────Wait, Preempt, Lift, Requeue────────┘
       └──────────────┘ a leader or a claim is lost: send all claims again
 
 ``requester.py`` routes and asks, ``probes.py`` probes, and ``waiting_policy.py`` decides.
@@ -41,6 +41,7 @@ from cluster_core.txn.claims.waiting_policy import (
     Cycle,
     Decision,
     Fail,
+    Lift,
     Patience,
     Preempt,
     Requeue,
@@ -152,7 +153,7 @@ class Claimant:
         self._waiting_since = inf
         self._waited_s = 0.0
         self._patience_s: float | None = None
-        """The waiting time that is left to the current statement, under ``yield``."""
+        """The waiting time that is left to the current statement, before it makes others yield."""
         self._grace_s, self._margin_s = GRACE_S, MARGIN_S
 
     @property
@@ -285,6 +286,7 @@ class Claimant:
             leaves_queue_at=part_way(deadline, QUEUED_FRACTION) if needs_time else inf,
             deadline=deadline - self._margin_s,
             grace_s=self._grace_s,
+            lifts_at=began + self._patience_s,
         )
         self._record(claim)
         self._is_acquiring = True
@@ -355,21 +357,24 @@ class Claimant:
         """Ask each server until it grants, unless the transaction ends or must resend all."""
         requester = self._requester
         unsent = requester.route(claim)
-        servers, is_current, preempts = list(unsent), True, list[int]()
+        servers, is_current, preempts, lifts = list(unsent), True, list[int](), list[int]()
         poll_s = POLL_S_MIN if any(requester.asked.values()) else POLL_S_MAX
         while servers:
             node, asked_at = servers[0], now()
             is_urgent = asked_at >= patience.urgent_at
-            wait_s = (POLL_S_MIN if is_urgent else poll_s) + self._router.host.slack_s
+            is_late = asked_at >= patience.lifts_at
+            is_hurried = is_urgent or (is_late and (bool(lifts) or not self.blockers))
+            wait_s = (POLL_S_MIN if is_hurried else poll_s) + self._router.host.slack_s
             until = min(asked_at + wait_s, patience.deadline)
             request = requester.request(
                 node,
                 self._statement,
                 unsent.pop(node, Claim()),
                 since=since,
-                wait_ms=left_ms(until if is_urgent else min(until, patience.urgent_at)),
+                wait_ms=left_ms(until if is_late else min(until, patience.lifts_at)),
                 preempts=preempts,
                 is_urgent=is_urgent,
+                lifts=lifts,
             )
             grant = await requester.send(node, request, patience.deadline + self._margin_s)
             if grant.has_waited and self._waiting_since == inf:
@@ -377,7 +382,7 @@ class Claimant:
                 self._claimants.metrics.begin_wait()
             if self._has_ended or self._must_resend:
                 return Acquisition.NOT_GRANTED
-            self.blockers, preempts = grant.blockers, []
+            self.blockers, preempts, lifts = grant.blockers, [], []
             if grant.is_granted:
                 is_current &= grant.is_current
                 servers, poll_s = servers[1:], POLL_S_MIN
@@ -390,6 +395,8 @@ class Claimant:
                         raise self._timed_out()
                 case Preempt(holders):
                     preempts = holders
+                case Lift(holders):
+                    lifts = holders
                 case Requeue(cycle):
                     self._requeue(cycle)
                     servers, poll_s = sorted({*requester.leaders.values()}), POLL_S_MIN

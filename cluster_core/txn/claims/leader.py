@@ -68,6 +68,8 @@ class ClaimRequest(msgspec.Struct, array_like=True, frozen=True):
     is_urgent: bool = False
     confirms: bool = False
     """A quorum must confirm that the server still leads."""
+    lifts: list[int] = []
+    """The owners whose precision locks are dropped first."""
 
     def __post_init__(self) -> None:
         listed = list(self.claim.listed())
@@ -188,6 +190,8 @@ class ClaimLeader:
         until, holder = in_ms(request.wait_ms), self._enter(request)
         if request.is_urgent:
             self._table.prioritize(holder)
+        for number in request.lifts:
+            self._table.lift(number)
         for number in request.preempts:
             await self._revoke(number)
         has_waited = holder.wanted is not None

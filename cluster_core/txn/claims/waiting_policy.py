@@ -18,12 +18,18 @@ transaction cannot be replayed after the winner, so in a deadlock it always fail
 
 Every member of a deadlock finds the cycle, and exactly one gives way: the youngest of those whose
 contested claim no client has seen, or else the youngest of all.
+
+No write fails for a precision lock, which no client has asked for. Under either setting, a waiter
+*lifts* it after half of its own time, or to end a deadlock that has no unseen claim. Under
+``yield`` it also lifts that of an idle holder. The holder keeps its other claims.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
+from math import inf
 from typing import Final, Literal, NamedTuple
 
 import msgspec
@@ -36,6 +42,7 @@ __all__ = [
     "Cycle",
     "Decision",
     "Fail",
+    "Lift",
     "Patience",
     "Preempt",
     "Requeue",
@@ -77,6 +84,8 @@ class Patience(NamedTuple):
     """From then on, it fails if it can preempt none of its blockers."""
     deadline: float
     grace_s: float
+    lifts_at: float = inf
+    """From then on, it lifts precision locks."""
 
 
 class Waiter(NamedTuple):
@@ -88,6 +97,14 @@ class Waiter(NamedTuple):
     has_lost_deadlock: bool = False
     """Its statement has already given up locks that its client has seen. It meets the winner again
     at each further server, and that is the same deadlock."""
+
+
+class _Contested(IntEnum):
+    """The kinds of claim in a deadlock. The highest gives way, and among equals the youngest."""
+
+    KEPT = 0
+    PRECISION = 1
+    UNSEEN = 2
 
 
 class Cycle(NamedTuple):
@@ -112,6 +129,13 @@ class Preempt:
 
 
 @dataclass(frozen=True, slots=True)
+class Lift:
+    """Have the leader drop the precision locks of ``holders``."""
+
+    holders: list[int]
+
+
+@dataclass(frozen=True, slots=True)
 class Requeue:
     """Give way in a deadlock: queue the own claims behind the request of ``cycle.waiter``."""
 
@@ -125,7 +149,7 @@ class Fail:
     cause: Literal["timeout", "deadlock"]
 
 
-Decision = Wait | Preempt | Requeue | Fail
+Decision = Wait | Preempt | Lift | Requeue | Fail
 
 
 def decide(
@@ -146,6 +170,14 @@ def decide(
     ]
     if preempted:
         return Preempt(preempted)
+    lifted = [
+        blocker.owner.number
+        for blocker in waiter.blockers
+        if blocker.is_precision_lock
+        and _must_lift(blocker, waiter, statuses, now, yields=lock_waits == "yield")
+    ]
+    if lifted:
+        return Lift(lifted)
     if waiter.blockers and now >= waiter.patience.leaves_queue_at:
         return Fail("timeout")
     has_graph = waiter.owner.number in statuses
@@ -160,27 +192,47 @@ def decide(
 def _must_yield(blocker: Blocker, status: Status, patience: Patience, now: float) -> bool:
     if blocker.held_ms is None:  # it holds nothing here, and is only ahead in the queue
         return False
+    if blocker.is_precision_lock:
+        return False
     is_urgent = now >= patience.urgent_at
     return status.is_idle or (is_urgent and blocker.held_ms >= 1000 * patience.grace_s)
 
 
+def _must_lift(
+    blocker: Blocker, waiter: Waiter, statuses: Statuses, now: float, *, yields: bool
+) -> bool:
+    if now >= waiter.patience.lifts_at or (yields and statuses[blocker.owner.number].is_idle):
+        return True
+    return waiter.owner.number in _waiters_in_cycles(blocker.owner, _Contested.PRECISION, statuses)
+
+
 def cycle_to_break(own: ClaimOwner, statuses: Statuses) -> Cycle | None:
     """Return a cycle in which ``own`` has to give way. ``statuses`` includes its own."""
-
-    def rank(blocker: Blocker) -> tuple[bool, tuple[int, int]]:
-        """The member with the highest rank in a cycle gives way."""
-        return blocker.statement == statuses[blocker.owner.number].statement, blocker.owner.age
-
-    for is_kept in (False, True):
-        own_rank, reached, waiting = (not is_kept, own.age), {own.number}, [own.number]
-        while waiting:
-            waiter = waiting.pop()
-            for blocker in statuses[waiter].blockers:
-                if (number := blocker.owner.number) not in statuses:
-                    continue
-                if rank(blocker) == own_rank:
-                    return Cycle(waiter, is_kept)
-                if number not in reached and rank(blocker) < own_rank:
-                    reached.add(number)
-                    waiting.append(number)
+    for contested in (_Contested.UNSEEN, _Contested.KEPT):
+        for waiter in _waiters_in_cycles(own, contested, statuses):
+            return Cycle(waiter, contested is _Contested.KEPT)
     return None
+
+
+def _waiters_in_cycles(
+    holder: ClaimOwner, contested: _Contested, statuses: Statuses
+) -> Iterator[int]:
+    """Yield who waits for such a claim of ``holder``, in a cycle where that has to give way."""
+
+    def rank(blocker: Blocker) -> tuple[_Contested, tuple[int, int]]:
+        if blocker.is_precision_lock:
+            return _Contested.PRECISION, blocker.owner.age
+        is_unseen = blocker.statement == statuses[blocker.owner.number].statement
+        return _Contested.UNSEEN if is_unseen else _Contested.KEPT, blocker.owner.age
+
+    highest, reached, waiting = (contested, holder.age), {holder.number}, [holder.number]
+    while waiting:
+        waiter = waiting.pop()
+        for blocker in statuses[waiter].blockers:
+            if (number := blocker.owner.number) not in statuses:
+                continue
+            if rank(blocker) == highest:
+                yield waiter
+            elif number not in reached and rank(blocker) < highest:
+                reached.add(number)
+                waiting.append(number)

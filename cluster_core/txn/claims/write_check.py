@@ -54,6 +54,8 @@ def require_unclaimed(
                 )
             )
         raise _blocked(claim)
+    if needed := claims.hold_back(writes, evaluation.record, owner):
+        raise _blocked(needed)
 
 
 def require_locks(claims: ClaimTable, read_set: ReadSet, owner: int) -> None:

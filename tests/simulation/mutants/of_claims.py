@@ -10,6 +10,7 @@ from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution import write_locks, write_sets
 from cluster_core.coordinator.statements.execution.claim_builder import Extent
 from cluster_core.coordinator.statements.execution.isolation import serializable
+from cluster_core.coordinator.statements.execution.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.binder import bound_tree
@@ -19,6 +20,7 @@ from cluster_core.graph.evaluation import evaluate_write_set
 from cluster_core.graph.evaluation.node_usage import NO_USAGE
 from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.replication.locking.claims import Claim
+from cluster_core.replication.locking.precision_locks import PrecisionMatcher
 from cluster_core.txn import atomic, executor, participant, read_validation
 from cluster_core.txn.claims import claimant, leader, waiting_policy
 from cluster_core.txn.claims.leader import ClaimLeader
@@ -28,7 +30,7 @@ from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules import lock_waits, progress
+from tests.simulation.schedules import lock_waits, precision_locks, progress
 from tests.simulation.schedules import node_usage as usage
 
 __all__ = ["MUTANTS"]
@@ -168,7 +170,27 @@ def reserves_only_at_the_commit(patch):
     patch.setattr(write_locks, "PRECAUTIONS_MAX", 0)
 
 
+def lets_matches_pass_after_the_lease(patch):
+    """A precision lock blocks nothing."""
+    patch.setattr(PrecisionMatcher, "blocked_key", _nothing)
+
+
 # Waiting.
+
+
+def holds_back_the_whole_label(patch):
+    """A precision lock ignores the conditions of its statements."""
+    patch.setattr(StatementFilter, "__call__", lambda *_: True)
+
+
+def never_lifts_a_precision_lock(patch):
+    """A write waits for a precision lock until its timeout."""
+    patch.setattr(ClaimTable, "lift", _nothing)
+
+
+def lifts_all_claims(patch):
+    """A holder loses its other locks with its precision lock."""
+    patch.setattr(ClaimTable, "lift", ClaimTable.release)
 
 
 def waits_with_its_intents(patch):
@@ -355,6 +377,32 @@ MUTANTS = [
         "a large statement reserves before it responds",
         progress.aggregate_in_a_transaction,
         "commit conflicts",
+    ),
+    _seen_by(
+        lets_matches_pass_after_the_lease,
+        "a precision lock holds back a matching insert",
+        precision_locks.insert_beside_a_search,
+        "holder fails",
+    ),
+    _seen_by(
+        holds_back_the_whole_label,
+        "a precision lock lets unrelated inserts pass",
+        precision_locks.insert_beside_a_search,
+        "unrelated write waits",
+    ),
+    _seen_by(
+        never_lifts_a_precision_lock,
+        "no write fails for a precision lock",
+        precision_locks.insert_beside_a_holder_that_stays,
+        "insert fails",
+        config=lock_waits.HOLD,
+    ),
+    _seen_by(
+        lifts_all_claims,
+        "a lifted precision lock leaves the other locks",
+        precision_locks.insert_beside_a_holder_that_stays,
+        "did not wait",
+        config=lock_waits.HOLD,
     ),
     _seen_by(
         waits_with_its_intents,

@@ -102,6 +102,9 @@ class History:
         elapsed_ms = sum(observed.elapsed_ms for _, observed, _ in self._entries)
         return self.is_intact and elapsed_ms <= left_ms(deadline)
 
+    def followed_by(self, current: Statement) -> list[Statement]:
+        return [*(statement for statement, _, _ in self._entries), current]
+
     def writes(self) -> list[Statement]:
         """Return the statements that have created, assigned or deleted something."""
         return [statement for statement, observed, _ in self._entries if observed.has_written]

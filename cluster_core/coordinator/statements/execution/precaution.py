@@ -8,17 +8,24 @@ reservation is a mere *precaution*, with a lease: it lapses once the transaction
 protected, and an idle one delays nobody for long.
 
 The locks stay, and so do the searches of ``MERGE``, which play the part of locks. So do a few reads
-by key, since a write that meets one is no unrelated write.
+by key, since a write that meets one is no unrelated write. For the other reads, a *precision lock*
+is taken with the reservation, and outlasts it. It holds back only the writes that the statements
+would have matched, which would make the replay differ (``precision.py``).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from cluster_core.common.scheduling.cancellation import Timers
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.cypher.statements import Statement
 from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.replication.locking.claims import Claim, Keys
+from cluster_core.replication.locking.precision_locks import PrecisionLock
 from cluster_core.txn.claims.claimant import Claimant
 
 __all__ = ["LEASE_S", "Precaution"]
@@ -40,11 +47,35 @@ class Precaution:
         self._claimant = claimant
         self._timers = timers
         self._lasting = Claim()
+        self._precision = PrecisionLockBuilder()
         self._is_running = False
 
     def keep(self, searches: list[PredicateRead], reads: Keys) -> None:
         """Let ``searches`` outlast the lease, and ``reads`` too if they are few."""
         self._lasting.add(Claim(predicates=searches, reads=reads if len(reads) <= KEYS_MAX else {}))
+
+    def precision_lock(
+        self,
+        store: SnapshotStore,
+        statements: Callable[[], list[Statement]],
+        merged: list[PredicateRead],
+    ) -> PrecisionLock | None:
+        """Return the lock for the reads of ``store``, unless they all outlast the lease anyway."""
+        if self.is_needed:
+            return None
+        tracker, lasting = store.snapshot_reader.read_tracker, merged + self._lasting.predicates
+        assert tracker is not None
+        searches = tracker.bounded(len(store.changes.touched))
+        if tracker.listed_count <= KEYS_MAX and all(search in lasting for search in searches):
+            return None
+        return self._precision.build(store, statements())
+
+    def extended_lock(self, statements: Callable[[], list[Statement]]) -> PrecisionLock | None:
+        """Return the lock that is held, if any, with the later ``statements`` that it lacks."""
+        if (held := self._claimant.claimed.precision) is None or held.statements is None:
+            return None
+        extended = self._precision.with_reads(held.reads, statements())
+        return None if extended == held else extended
 
     def start(self) -> None:
         """Start the lease, unless it runs: further statements do not prolong it."""

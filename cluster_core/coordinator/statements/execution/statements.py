@@ -33,6 +33,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
 from cluster_core.coordinator.statements.execution.fragment_server import serve_fragment
 from cluster_core.coordinator.statements.execution.notifier import Notifier
+from cluster_core.coordinator.statements.execution.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.retry import (
     RetryLoop,
     committed,
@@ -80,6 +81,7 @@ class Statements:
         self._notifier = Notifier(context)
         self.columns = context.columns
         self.sweeper = partial(Sweeper, context)
+        self.compile_filter = partial(StatementFilter, context)
         self.serve_fragment = partial(serve_fragment, context)
 
     @cached_property

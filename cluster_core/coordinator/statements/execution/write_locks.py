@@ -24,7 +24,8 @@ Attempt  Holds
 A transaction that has responded cannot start again at its commit, unless a replay gives the same
 results. So a statement in it also *reserves* what the transaction has read, before it responds, if
 it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
-Unless the transaction needs that reservation, it soon lapses (``precaution.py``).
+Unless the transaction needs that reservation, it soon lapses, and leaves a precision lock
+(``precaution.py``).
 
 Under ``yield``, an explicit transaction that was preempted, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
@@ -35,6 +36,7 @@ Below cluster version ``CLAIMS``, a transaction claims nothing, and relies on va
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from cluster_core.common.hlc import first_of_ms
@@ -55,6 +57,7 @@ from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.statements.writes.write_buffer import differences
+from cluster_core.cypher.statements import Statement
 from cluster_core.cypher.values import Element
 from cluster_core.errors import KotobaError, Outdated
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
@@ -77,6 +80,8 @@ it has had a conflict. Every write is tested against each reservation."""
 HOT_AGE: Final = first_of_ms(250)
 """An entity is *hot* if the version that was read is younger than this."""
 
+Replayed = Callable[[], list[Statement]]
+
 
 class WriteLocks:
     """The claims of one transaction. Each method that claims returns False if its store is stale.
@@ -94,6 +99,7 @@ class WriteLocks:
     _floor: Timestamp = 0
     _reported_wait_s = 0.0
     _losses = 0
+    _is_committing = False
     _may_skip = _is_optimistic = False
     """True during a statement that may respond without claims, and once such statements do."""
 
@@ -122,7 +128,7 @@ class WriteLocks:
     # Statements and the end.
 
     def begin_statement(self, *, is_commit: bool = False) -> None:
-        self.failures = 0
+        self.failures, self._is_committing = 0, is_commit
         self._may_skip = not is_commit and self._context.limits.lock_waits == "yield"
         self._is_optimistic = self._may_skip and (self._is_optimistic or self.loss == "preempted")
         if self._claimant is not None:
@@ -189,21 +195,27 @@ class WriteLocks:
         return await self._claim(store, await self._build(store, Extent.LOCKS), deadline)
 
     async def before_response(
-        self, store: SnapshotStore, deadline: float, *, is_contended: bool, will_replay: bool
+        self,
+        store: SnapshotStore,
+        deadline: float,
+        *,
+        is_contended: bool,
+        replayed: Replayed | None,
     ) -> bool:
         """Lock the targets of a statement in an explicit transaction, and perhaps reserve.
 
-        ``will_replay`` means that a replay is possible, and likely to give the same results.
+        ``replayed`` returns the statements so far. It is None unless a replay is possible, and
+        likely to give the same results.
         """
         if not self._is_optimistic:
-            is_current = await self._lock_and_reserve(store, deadline, is_contended, will_replay)
+            is_current = await self._lock_and_reserve(store, deadline, is_contended, replayed)
             if not self._is_optimistic:
                 return is_current
             self._builder = None
         return self.failures > 0 or await self._are_targets_current(store, deadline)
 
     async def _lock_and_reserve(
-        self, store: SnapshotStore, deadline: float, is_contended: bool, will_replay: bool
+        self, store: SnapshotStore, deadline: float, is_contended: bool, replayed: Replayed | None
     ) -> bool:
         changes, builder = store.changes, self._builder_of(store)
         reserving, has_changes = self._context.claimants.reserving, bool(changes.touched)
@@ -214,10 +226,11 @@ class WriteLocks:
         is_needed = (
             is_demanded
             or len(changes.touched) + len(changes.locked) > CHANGES_MAX
-            or (has_changes and not will_replay)
+            or (has_changes and replayed is None)
         )
-        is_worthwhile = is_needed or not (self._precaution and self._precaution.has_lapsed)
-        reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))
+        is_worthwhile = is_needed or not self._has_lapsed
+        is_exposed = may_reserve and _is_large(store)
+        reserves = must_reserve or (is_exposed and is_worthwhile)
         changes.has_read_locks = False
         claim = await builder.build(
             Extent.READS if reserves else Extent.LOCKS, is_early_reservation=not must_reserve
@@ -228,6 +241,10 @@ class WriteLocks:
             claim.add(await builder.build(Extent.READS))
         elif merged and not reserves:
             claim.add(Claim(predicates=merged, usage=store.node_usage))
+        if (reserves or is_exposed or missed) and replayed and not is_needed and self._has_claims:
+            claim.precision = self._lease().precision_lock(store, replayed, merged)
+        elif replayed and self._precaution is not None:
+            claim.precision = self._precaution.extended_lock(replayed)
         if not (self._has_claims and (has_reserved or claim.is_reservation)):
             return await self._claim(store, claim, deadline)
         lease = self._lease()
@@ -251,6 +268,11 @@ class WriteLocks:
             except KotobaError as error:
                 return not isinstance(error, Outdated)
         return True
+
+    async def after_read(self, statements: Replayed, deadline: float) -> None:
+        """Add a statement that only reads to the precision lock, if the transaction has one."""
+        if self._precaution is not None and (lock := self._precaution.extended_lock(statements)):
+            await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
         """Reserve what a contended statement that only reads has searched, unless it must wait."""
@@ -281,7 +303,8 @@ class WriteLocks:
     def _do_locks_suffice(self, store: SnapshotStore) -> bool:
         """Return True if a second attempt is likely to succeed without a reservation."""
         is_small = not (_is_large(store) or _has_searched(store))
-        return is_small or store.snapshot_reader.is_speculative
+        is_protected = self._is_committing and self._has_lapsed  # by its precision lock
+        return is_small or is_protected or store.snapshot_reader.is_speculative
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
         """Wait for the claims that have blocked the commit of ``store`` with ``error``."""
@@ -314,6 +337,10 @@ class WriteLocks:
     @property
     def _has_claims(self) -> bool:
         return self._claimant is not None or self._context.router.cluster_version() >= CLAIMS
+
+    @property
+    def _has_lapsed(self) -> bool:
+        return self._precaution is not None and self._precaution.has_lapsed
 
     def _begin(self) -> Claimant:
         if self._claimant is None:

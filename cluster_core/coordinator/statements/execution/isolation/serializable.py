@@ -120,14 +120,20 @@ class Serializable(Isolation):
         deadline = store.snapshot_reader.deadline
         if statement.program.traits.summarizes and (tracker := store.snapshot_reader.read_tracker):
             self._has_summarized |= tracker.has_recent_search
+        statements = partial(self._history.followed_by, statement)
         if statement.program.access == "write" or store.changes.has_read_locks:
             can_replay = self._history.is_intact and store.is_repeatable
             will_replay = can_replay and not self._has_summarized
             return await self.locks.before_response(
-                store, deadline, is_contended=is_contended, will_replay=will_replay
+                store,
+                deadline,
+                is_contended=is_contended,
+                replayed=statements if will_replay else None,
             )
         if is_contended and result.rest is None:
             return await self.locks.after_search(store, deadline)
+        if self._history.is_intact:
+            await self.locks.after_read(statements, deadline)
         return True
 
     def _is_contended(self, statement: Statement) -> bool:

@@ -1,0 +1,148 @@
+"""The Cypher side of precision locks (``replication/locking/precision_locks.py``).
+
+A coordinator builds the lock from a transaction's reads and statements. A leader turns the
+statements into a filter of written entities. Whatever exceeds a bound here counts as a match.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from functools import lru_cache
+from typing import Final
+
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.results import element_of, load_record
+from cluster_core.cypher.fragments import decode_parameters, encode_values
+from cluster_core.cypher.functions.signatures import FunctionContext
+from cluster_core.cypher.parser.clauses import Query
+from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.planner.element_filters import ElementFilters
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.statements import Statement
+from cluster_core.cypher.values import Element, Relationship
+from cluster_core.errors import KotobaError
+from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
+from cluster_core.graph.model.records import EDGE, VERTEX, decode_record
+from cluster_core.replication.locking.claims import read_set_of
+from cluster_core.replication.locking.precision_locks import (
+    Candidate,
+    LockedStatement,
+    PrecisionLock,
+)
+
+__all__ = ["PrecisionLockBuilder", "StatementFilter"]
+
+KEYS_MAX: Final = 2_000
+"""More entities, or more adjacency lists, stand for all. The statements still narrow them."""
+STATEMENTS_MAX: Final = 128
+CHARACTERS_MAX: Final = 8_000
+"""Of all distinct texts, which a leader parses without yielding."""
+PARAMETER_BYTES_MAX: Final = 64 << 10
+"""Of all statements together."""
+WORK_MAX: Final = 20_000
+"""The test of one write, in microseconds. A filter that has exceeded it is not run again."""
+_CACHED_TEXTS_MAX: Final = 128
+
+
+class PrecisionLockBuilder:
+    """Builds the locks of one transaction. Each replaces the one before."""
+
+    def __init__(self) -> None:
+        self._encoded: list[LockedStatement] = []
+        self._bytes_left = PARAMETER_BYTES_MAX
+
+    def build(self, store: SnapshotStore, statements: Sequence[Statement]) -> PrecisionLock:
+        """``statements`` are all that have run on ``store``."""
+        return self.with_reads(_reads_of(store), statements)
+
+    def with_reads(self, reads: ReadSet, statements: Sequence[Statement]) -> PrecisionLock:
+        reading = [statement for statement in statements if statement.program.traits.reads_graph]
+        texts = {statement.text for statement in reading}
+        if len(reading) > STATEMENTS_MAX or sum(map(len, texts)) > CHARACTERS_MAX:
+            return PrecisionLock(reads, None)
+        self._encoded += map(self._encode, reading[len(self._encoded) :])
+        return PrecisionLock(reads, list(dict.fromkeys(self._encoded)))
+
+    def _encode(self, statement: Statement) -> LockedStatement:
+        fitting = {}
+        for name, value in statement.parameters.items():
+            encoded = encode_values({name: value})
+            if encoded is not None and len(encoded) <= self._bytes_left:
+                fitting[name] = value
+                self._bytes_left -= len(encoded)
+        parameters = encode_values(fitting)
+        assert parameters is not None
+        text = statement.text.encode(errors="replace").decode()  # without lone surrogates
+        return LockedStatement(text, parameters, statement.now_ms, statement.integer_ids)
+
+
+def _reads_of(store: SnapshotStore) -> ReadSet:
+    tracker = store.snapshot_reader.read_tracker
+    assert tracker is not None
+    searches = tracker.bounded(len(store.changes.touched))
+    reads = read_set_of(0, list(tracker.listed()), searches, store.node_usage)
+    for kind, listed in ((VERTEX, reads.entries), (EDGE, reads.lists)):
+        if len(listed) > KEYS_MAX:
+            listed.clear()
+            searches.append(PredicateRead(kind))
+    return reads
+
+
+class StatementFilter:
+    """Tests whether the statements of a lock may match any of some entities."""
+
+    def __init__(self, context: StatementContext, statements: list[LockedStatement]) -> None:
+        self._context = context
+        self._statements = statements
+        self._has_failed = False
+
+    def __call__(self, candidates: list[Candidate]) -> bool:
+        if self._has_failed:
+            return True
+        context = self._context
+        store = SnapshotStore(context, context.snapshot_reader(track_reads=False), context.origin)
+        try:
+            with store.account, limiting_values(context.limits):
+                return self._matches(candidates, store)
+        except (KotobaError, ValueError):  # too much work, or a statement of another release
+            self._has_failed = True
+            return True
+
+    def _matches(self, candidates: list[Candidate], store: SnapshotStore) -> bool:
+        context, work = self._context, 0
+        elements = [(_element_of(candidate), candidate.is_isolated) for candidate in candidates]
+        for statement in self._statements:
+            parameters = decode_parameters(statement.parameters)
+            if (filters := _filters_of(statement.text, frozenset(parameters))) is None:
+                continue
+            functions = FunctionContext(
+                statement.now_ms,
+                context.random,
+                store.digest_of,
+                statement.integer_ids,
+                context.database,
+            )
+            run = ExecutionContext(store, parameters, functions, context.governor, context.limits)
+            run.work, run.unpaused_max = work, WORK_MAX
+            with closing(run):
+                for element, is_isolated in elements:
+                    if filters.may_match(element, run, is_isolated=is_isolated):
+                        return True
+            work = run.work
+        return False
+
+
+def _element_of(candidate: Candidate) -> Element:
+    element = element_of(decode_record(candidate.id, 0, candidate.record))
+    if isinstance(element, Relationship) and candidate.source:
+        load_record(element.source, decode_record(element.source.id, 0, candidate.source))
+    return element
+
+
+@lru_cache(maxsize=_CACHED_TEXTS_MAX)
+def _filters_of(text: str, parameters: frozenset[str]) -> ElementFilters | None:
+    body = parse(text, CHARACTERS_MAX).body
+    return ElementFilters(body, parameters) if isinstance(body, Query) else None

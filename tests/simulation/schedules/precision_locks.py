@@ -1,0 +1,62 @@
+"""Schedules for writes beside a transaction whose reservation has lapsed."""
+
+import asyncio
+
+from cluster_core.coordinator.statements.execution.precaution import LEASE_S
+from cluster_core.errors import KotobaError
+from cluster_core.graph.requests.operations import CreateNode
+from tests.simulation.clients.workload import History
+from tests.simulation.schedules.lock_waits import outcome_of, waiting
+from tests.simulation.schedules.open_transactions import Session, prepared
+from tests.simulation.schedules.progress import cypher
+from tests.simulation.schedules.steps import at_rest, execute
+
+UPDATE = "MATCH (u:User) WHERE toLower(u.name) = 'u1' SET u.n = u.n + 1"
+MATCHING = "CREATE (:User {name: 'U1', n: 0})"
+UNRELATED = "CREATE (:User {name: 'new', n: 0})"
+
+
+async def with_users(world):
+    watch, _ = await prepared(world)
+    users = "UNWIND range(0, 209) AS i CREATE (:User {id: i, name: 'u' + i, n: 0})"
+    await cypher(world.nodes[0], users)
+    return watch
+
+
+async def lapsed(node, statement=UPDATE, **given):
+    """Return a transaction that has been idle for longer than its lease."""
+    holder = Session(node)
+    await holder.run(statement, **given)
+    await asyncio.sleep(LEASE_S + 0.1)
+    return holder
+
+
+async def without_waiting(work):
+    done, _ = await asyncio.wait([task := asyncio.ensure_future(work)], timeout=LEASE_S + 0.4)
+    assert done, "an unrelated write waits"
+    return task.result()
+
+
+async def insert_beside_a_search(world):
+    watch, (node, other, third) = await with_users(world), world.nodes
+    holder = await lapsed(node)
+    inserted = asyncio.ensure_future(cypher(other, MATCHING))
+    await asyncio.sleep(1)
+    await without_waiting(cypher(third, UNRELATED))
+    assert not isinstance(await outcome_of(holder.commit()), KotobaError), "the holder fails"
+    await inserted
+    assert await cypher(node, "MATCH (u:User) WHERE u.n > 0 RETURN u.name") == [["u1"]]
+    await at_rest(world, watch, History())
+
+
+async def insert_beside_a_holder_that_stays(world):
+    """Inserts pass at each leader. The holder keeps its lock, and its validation finds them."""
+    watch, (node, _, third) = await with_users(world), world.nodes
+    holder = await lapsed(node)
+    insert = CreateNode(("User",), {"name": "U1", "n": 0})
+    outcomes = await asyncio.gather(*(outcome_of(execute(at, insert)) for at in world.nodes * 3))
+    assert not any(isinstance(outcome, KotobaError) for outcome in outcomes), "an insert fails"
+    updated = await waiting(cypher(third, "MATCH (u:User {id: 1}) SET u.seen = true"))
+    assert isinstance(await outcome_of(holder.commit()), KotobaError)
+    await updated
+    await at_rest(world, watch, History())
