@@ -31,10 +31,12 @@ ALIASES: Final = {
     "benchmarks.lifecycle": "online-maintenance",
     "benchmarks.liveness": "failover",
     "benchmarks.losses": "disaster-recovery",
-    "benchmarks.online_import": "online-import",
+    "benchmarks.online_import": (
+        "file-import --no-bulk --vertices 40000 --edges 200000 --partitions 64 --rounds 3"
+    ),
     "benchmarks.plugins": "plugins",
     "benchmarks.processes": "overload",
-    "benchmarks.query_log": "query-log",
+    "benchmarks.query_log": "access-cost --all-routes",
     "benchmarks.read_privileges": "read-privileges",
     "benchmarks.scale": "message-cost",
     "benchmarks.scaling": "scale-out",

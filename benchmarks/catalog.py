@@ -109,10 +109,6 @@ SUBJECTS: Final = {
             "benchmarks.operations.file_import", "How fast do files load, in bulk and online?"
         ),
         Benchmark(
-            "benchmarks.operations.online_import",
-            "How fast is an online import, beside another release?",
-        ),
-        Benchmark(
             "benchmarks.operations.neo4j_import",
             "How fast and how exact is a copy of a Neo4j database?",
         ),
@@ -135,9 +131,6 @@ SUBJECTS: Final = {
         Benchmark(
             "benchmarks.operations.access_cost",
             "What do single sign-on and the query log add to a read?",
-        ),
-        Benchmark(
-            "benchmarks.operations.query_log", "What does the query log add to each kind of route?"
         ),
         Benchmark(
             "benchmarks.operations.statement_statistics",

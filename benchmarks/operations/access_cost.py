@@ -3,7 +3,8 @@
     python -m benchmarks access-cost --baseline OTHER/.venv/bin
 
 Each set-up is one server with a password, except that the client of one presents a token. They take
-short turns with managed read transactions over Bolt. The first is the reference for the ratios.
+short turns, by default with managed read transactions over Bolt. The first is the reference for the
+ratios.
 """
 
 from __future__ import annotations
@@ -13,13 +14,14 @@ import secrets
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from statistics import median
 from typing import Annotated, Final, NamedTuple
 
+import httpx
 import jwt
 import neo4j
 import typer
@@ -30,7 +32,7 @@ from benchmarks.harness.command import say
 from benchmarks.harness.usage import cpu_s
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 
-__all__ = ["measure", "report"]
+__all__ = ["ROUTES", "measure", "report"]
 
 NODES: Final = 100
 """Each turn reads all of them."""
@@ -48,6 +50,38 @@ class _SetUp(NamedTuple):
     options: Mapping[str, object]
     token: str | None = None
     bin_folder: Path | None = None
+
+
+class _Client(NamedTuple):
+    """Reads a customer by each route, and returns the key in the response."""
+
+    session: neo4j.Session
+    http: httpx.Client
+    cids: dict[int, str]
+
+    def managed(self, key: int) -> object:
+        return self.session.execute_read(lambda tx: tx.run(_READ, id=key).single(strict=True)[0])
+
+    def auto_commit(self, key: int) -> object:
+        return self.session.run(_READ, id=key).single(strict=True)[0]
+
+    def post_cypher(self, key: int) -> object:
+        response = self.http.post(
+            "/v1/cypher", json={"statement": _READ, "parameters": {"id": key}}
+        )
+        return response.raise_for_status().json()["rows"][0][0]
+
+    def get_node(self, key: int) -> object:
+        response = self.http.get(f"/v1/nodes/{self.cids[key]}")
+        return response.raise_for_status().json()["properties"]["id"]
+
+
+ROUTES: Final[dict[str, Callable[[_Client, int], object]]] = {
+    "Bolt, in a transaction": _Client.managed,
+    "Bolt, auto-commit": _Client.auto_commit,
+    "`POST /v1/cypher`": _Client.post_cypher,
+    "`GET /v1/nodes/{cid}`": _Client.get_node,
+}
 
 
 @contextmanager
@@ -76,7 +110,7 @@ def _provider(oidc_file: Path) -> Iterator[str]:
 
 
 @contextmanager
-def _running(setup: _SetUp) -> Iterator[tuple[LocalCluster, neo4j.Session]]:
+def _running(setup: _SetUp) -> Iterator[tuple[LocalCluster, _Client]]:
     port, password = free_run(1), secrets.token_hex()
     options, variables = (
         {"partition_count": 12, **setup.options},
@@ -91,17 +125,37 @@ def _running(setup: _SetUp) -> Iterator[tuple[LocalCluster, neo4j.Session]]:
         cluster.wait_ready(_READY_S)
         for statement in _SETUP:
             driver.execute_query(statement)
-        with driver.session(database="neo4j") as session:
-            yield cluster, session
+        with (
+            driver.session(database="neo4j") as session,
+            httpx.Client(base_url=cluster.urls[0], timeout=_READY_S) as http,
+        ):
+            if setup.token:
+                http.headers["Authorization"] = f"Bearer {setup.token}"
+            else:
+                http.auth = httpx.BasicAuth("root", password)
+            rows = session.run("MATCH (c:Customer) RETURN c.id, elementId(c)")
+            yield cluster, _Client(session, http, {row[0]: row[1] for row in rows})
 
 
-def _read(transaction: neo4j.ManagedTransaction, id: int) -> None:
-    if transaction.run(_READ, id=id).values() != [[id]]:
-        raise RuntimeError(f"the read of customer {id} has a wrong result")
+def _take_turns(
+    servers: Mapping[str, tuple[LocalCluster, _Client]], route: str, rounds: int
+) -> dict[str, list[float]]:
+    samples: dict[str, list[float]] = {name: [] for name in servers}
+    for number in range(WARM_UP_ROUNDS + rounds):
+        say(f"{route}: round {number + 1} of {WARM_UP_ROUNDS + rounds}")
+        for name, (cluster, client) in servers.items():
+            before = sum(cpu_s(cluster))
+            for customer in range(NODES):
+                if ROUTES[route](client, customer) != customer:
+                    raise RuntimeError(f"the read of customer {customer} has a wrong result")
+            samples[name].append((sum(cpu_s(cluster)) - before) / NODES)
+    return {name: times[WARM_UP_ROUNDS:] for name, times in samples.items()}
 
 
-def measure(rounds: int, baseline: Path | None = None) -> dict[str, list[float]]:
-    """Return the CPU seconds for a read in each round, by set-up."""
+def measure(
+    routes: Sequence[str], rounds: int, baseline: Path | None = None
+) -> dict[str, dict[str, list[float]]]:
+    """Return the CPU seconds for a read in each round, by route and set-up."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kotoba-bench-")))
         token = stack.enter_context(_provider(folder / "oidc.conf"))
@@ -112,15 +166,7 @@ def measure(rounds: int, baseline: Path | None = None) -> dict[str, list[float]]
             "With the query log": _SetUp({"query_log_dir": folder}),
         }
         servers = {name: stack.enter_context(_running(setup)) for name, setup in setups.items()}
-        samples: dict[str, list[float]] = {name: [] for name in servers}
-        for number in range(WARM_UP_ROUNDS + rounds):
-            say(f"round {number + 1} of {WARM_UP_ROUNDS + rounds}")
-            for name, (cluster, session) in servers.items():
-                before = sum(cpu_s(cluster))
-                for customer in range(NODES):
-                    session.execute_read(_read, customer)
-                samples[name].append((sum(cpu_s(cluster)) - before) / NODES)
-    return {name: times[WARM_UP_ROUNDS:] for name, times in samples.items()}
+        return {route: _take_turns(servers, route, rounds) for route in routes}
 
 
 def report(samples: Mapping[str, list[float]]) -> Iterator[str]:
@@ -135,10 +181,15 @@ def report(samples: Mapping[str, list[float]]) -> Iterator[str]:
 
 def main(
     *,
-    rounds: Annotated[int, typer.Option(min=1, help="After three that warm up.")] = 31,
+    rounds: Annotated[
+        int, typer.Option("--rounds", "--pairs", min=1, help="After three that warm up.")
+    ] = 31,
+    all_routes: Annotated[bool, typer.Option(help="Also auto-commit and HTTP reads.")] = False,
     baseline: Annotated[
         Path | None, typer.Option(exists=True, help="The bin folder of another installation.")
     ] = None,
 ) -> None:
     """Measure the cost of single sign-on and of the query log."""
-    print(*report(measure(rounds, baseline)), sep="\n")
+    routes = list(ROUTES) if all_routes else list(ROUTES)[:1]
+    for route, samples in measure(routes, rounds, baseline).items():
+        print(f"{route}:", "", *report(samples), "", sep="\n")

@@ -15,8 +15,9 @@ def test_a_ratio_is_the_median_over_the_rounds():
 
 @pytest.mark.full
 @pytest.mark.process
-def test_a_read_is_measured_in_each_set_up():
-    assert list(map(len, access_cost.measure(1).values())) == [1, 1, 1]
+def test_a_read_is_measured_by_each_route_in_each_set_up():
+    routes = access_cost.measure(list(access_cost.ROUTES), 1)
+    assert [list(map(len, samples.values())) for samples in routes.values()] == [[1, 1, 1]] * 4
 
 
 @pytest.mark.full
