@@ -3,6 +3,9 @@
 The live data keeps its size: each ticket that is opened replaces the oldest. Whatever grows after
 the first sixth of the run, in which history builds up, is therefore garbage, a leak or a cache that
 fills. The parts of the memory tell them apart, and with ``--small-caches`` the caches fill early.
+
+A CPU probe runs beside the servers. The load is constant, so their CPU use, counted in the probe's
+loops, stays level on a machine that slows down, and rises if the servers do more work.
 """
 
 from __future__ import annotations
@@ -12,8 +15,10 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from importlib.util import find_spec
 from math import nan
+from multiprocessing import get_context
 from operator import itemgetter
 from pathlib import Path
 from statistics import fmean
@@ -24,6 +29,7 @@ import typer
 
 from benchmarks.availability.interference.loads import REPORT
 from benchmarks.harness.command import say
+from benchmarks.harness.cpu_probe import LoopTime, probe_until, time_loop
 from benchmarks.harness.cypher.probes import (
     PROBES,
     Bench,
@@ -35,7 +41,7 @@ from benchmarks.harness.cypher.probes import (
 )
 from benchmarks.harness.cypher.shop import generate
 from benchmarks.harness.cypher.targets import kotoba
-from benchmarks.harness.usage import anonymous_mib, file_sizes
+from benchmarks.harness.usage import anonymous_mib, cpu_s, file_sizes
 from benchmarks.writes.transactions.report import table
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
@@ -94,6 +100,18 @@ class Window(NamedTuple):
     minute: float
     sizes: dict[str, float]
     samples: list[Sample]
+    loop: LoopTime
+    cores: float
+    """The CPU seconds of all servers in each second."""
+
+    @property
+    def cpu(self) -> dict[str, float]:
+        return {
+            "CPU probe, CPU ms": 1_000 * self.loop.cpu_s,
+            "CPU probe, elapsed ms": 1_000 * self.loop.elapsed_s,
+            "servers, % of a core": 100 * self.cores,
+            "servers, probe loops a second": self.cores / self.loop.cpu_s,
+        }
 
 
 def soak(bench: Bench, minutes: float) -> list[Window]:
@@ -101,18 +119,29 @@ def soak(bench: Bench, minutes: float) -> list[Window]:
         for text in _SET_UP:
             execute(text)
     windows, samples, window_s = list[Window](), list[Sample](), 60 * minutes / _WINDOWS
-    with bench.probing(samples, _MIX):
-        began = time.monotonic()
-        for number in range(1, _WINDOWS + 1):
-            time.sleep(max(0, began + number * window_s - time.monotonic()))
-            minute, sizes = number * window_s / 60, _sizes(bench.kotoba.cluster)
-            windows.append(Window(minute, sizes, []))
-            say(f"minute {minute:.1f}:" + ",".join(f" {key} {sizes[key]:.0f} MiB" for key in sizes))
+    cluster = bench.kotoba.cluster
+    # In a process of its own, the CPU probe does not share the GIL with the clients.
+    with ProcessPoolExecutor(1, get_context("spawn")) as prober:
+        prober.submit(time_loop).result()
+        with bench.probing(samples, _MIX):
+            began = time.monotonic()
+            for number in range(1, _WINDOWS + 1):
+                opened, used_s = time.monotonic(), sum(cpu_s(cluster))
+                loop = prober.submit(probe_until, began + number * window_s).result()
+                cores = (sum(cpu_s(cluster)) - used_s) / (time.monotonic() - opened)
+                windows.append(Window(number * window_s / 60, _sizes(cluster), [], loop, cores))
+                say(_progress(windows[-1]))
     for sample in samples:
         windows[min(int(max(0, sample.due - began) / window_s), _WINDOWS - 1)].samples.append(
             sample
         )
     return windows
+
+
+def _progress(window: Window) -> str:
+    figures = [f"{name} {size:.0f} MiB" for name, size in window.sizes.items()]
+    figures += [f"{name} {value:.1f}" for name, value in window.cpu.items()]
+    return f"minute {window.minute:.1f}: {'; '.join(figures)}"
 
 
 def _sizes(cluster: LocalCluster) -> dict[str, float]:
@@ -135,6 +164,8 @@ def report(windows: Sequence[Window]) -> Iterator[str]:
         for probe in _MIX:
             figures[f"{probe}, median ms"].append(percentile(samples, probe, 50))
             figures[f"{probe}, p95 ms"].append(percentile(samples, probe, 95))
+        for name in part[0].cpu:
+            figures[name].append(fmean(window.cpu[name] for window in part))
         for name in part[0].sizes:
             figures[f"{name}, mean MiB"].append(fmean(window.sizes[name] for window in part))
     rows = (
@@ -145,17 +176,29 @@ def report(windows: Sequence[Window]) -> Iterator[str]:
 
 
 def draw(windows: Sequence[Window], path: Path) -> None:
-    """Draw latencies and sizes over time, and shade the sixths that are compared."""
+    """Draw latencies, CPU use and sizes over time, and shade the sixths that are compared."""
     from matplotlib.figure import Figure
 
-    figure, minutes = Figure(figsize=(10, 6.5), layout="constrained"), [w.minute for w in windows]
-    panels = figure.subplot_mosaic([["median", "p95"], ["memory", "disk"]], sharex=True)
+    figure, minutes = Figure(figsize=(10, 9), layout="constrained"), [w.minute for w in windows]
+    panels = figure.subplot_mosaic(
+        [["median", "p95"], ["CPU probe", "servers"], ["memory", "disk"]], sharex=True
+    )
     for name, percent in (("median", 50), ("p95", 95)):
         for probe in _MIX:
             times = [percentile(window.samples, probe, percent) for window in windows]
             panels[name].semilogy(minutes, times, ".-", markersize=3, linewidth=1, label=probe)
         panels[name].set_title(f"{name} latency: ms", fontsize=10, loc="left")
         panels[name].yaxis.set_major_formatter("{x:g}")
+    for name in windows[0].cpu:
+        panel, unit = name.split(", ")
+        panels[panel].plot(minutes, [window.cpu[name] for window in windows], label=unit)
+    for name, title in (
+        ("CPU probe", "CPU probe: one loop"),
+        ("servers", "CPU use of all servers"),
+    ):
+        panels[name].set_title(title, fontsize=10, loc="left")
+        panels[name].set_ylim(bottom=0)
+        panels[name].legend(loc="lower center", ncols=2, fontsize=8)
     parts = [_REST, *_PARTS]
     layers = [[window.sizes[name] for window in windows] for name in parts]
     panels["memory"].stackplot(minutes, layers, labels=parts, alpha=0.7, zorder=2)

@@ -13,13 +13,13 @@ from pathlib import Path
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from benchmarks.harness.cpu_probe import STEPS, time_loop
 from benchmarks.harness.usage import cpu_s
 from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 __all__ = ["READY_S", "Cost", "measure", "write_files"]
 
 READY_S: Final = 120.0
-_STEPS: Final = 100_000
 _KOTOBA: Final = (sys.executable, "-c", "from kotoba_server.cli import client; client()")
 
 
@@ -65,20 +65,13 @@ def measure(cluster: LocalCluster, *arguments: str, client: Sequence[str] = _KOT
     asked, steps = [*client, f"--url={cluster.urls[0]}", *arguments], []
     with subprocess.Popen(asked, env=node_environment(), stdout=subprocess.DEVNULL) as running:
         while running.returncode is None:
-            steps.append(_step_s())
+            steps.append(time_loop().cpu_s / STEPS)
             with suppress(subprocess.TimeoutExpired):
                 running.wait(1.0)
     if running.returncode:
         raise subprocess.CalledProcessError(running.returncode, asked)
     wall_s, nodes_s = time.monotonic() - began, sum(cpu_s(cluster)) - nodes
     return Cost(wall_s, _children_s() - command, nodes_s, fmean(steps))
-
-
-def _step_s() -> float:
-    began, total = time.thread_time(), 0
-    for number in range(_STEPS):
-        total += number & 3
-    return (time.thread_time() - began) / _STEPS
 
 
 def _children_s() -> float:

@@ -10,6 +10,7 @@ import typer
 
 from benchmarks.availability import soak
 from benchmarks.availability.interference.main import Result, main, measure, report
+from benchmarks.harness.cpu_probe import LoopTime
 from benchmarks.harness.cypher.database import Refused
 from benchmarks.harness.cypher.probes import (
     PROBES,
@@ -43,11 +44,26 @@ def test_the_report_has_ratios_to_idle_and_names_failures() -> None:
 
 
 def test_the_soak_compares_the_last_sixth_with_the_second() -> None:
-    windows = [soak.Window(n, {"disk": n}, [Sample("churn", n, n + 2)]) for n in range(1, 7)]
+    windows = [
+        soak.Window(n, {"disk": n}, [Sample("churn", n, n + 2)], LoopTime(1, 1), 1)
+        for n in range(1, 7)
+    ]
     assert set(soak.report(windows)) >= {
         "| disk, mean MiB | 1.0 | 2.0 | 3.0 | 4.0 | 5.0 | 6.0 | 3.00 |",
         "| churn, p95 ms | 3.0 | 4.0 | 5.0 | 6.0 | 7.0 | 8.0 | 2.00 |",
     }
+
+
+@pytest.mark.parametrize(
+    ("loop_s", "machine", "servers"), [(0.006, "1.50", "1.00"), (0.004, "1.00", "1.50")]
+)
+def test_the_soak_tells_a_slower_machine_from_busier_servers(loop_s, machine, servers) -> None:
+    early = soak.Window(1, {}, [], LoopTime(0.004, 0.004), cores=0.4)
+    late = soak.Window(2, {}, [], LoopTime(loop_s, loop_s), cores=0.6)
+    rows = (line.strip("| ").split(" | ") for line in soak.report([early] * 3 + [late] * 3))
+    ratios = {row[0]: row[-1] for row in rows}
+    assert ratios["CPU probe, CPU ms"] == machine
+    assert ratios["servers, probe loops a second"] == servers
 
 
 @pytest.mark.parametrize("options", [{"only": "gc,none"}, {"baseline": Path("none")}], ids=str)
@@ -72,6 +88,7 @@ def test_probes_run_in_every_mode_and_churn_keeps_the_size_of_the_graph(tmp_path
         tickets = target.database.execute("MATCH (t:Ticket) RETURN count(t), min(t.number) > 1", {})
     assert not list(failures(sample for window in windows for sample in window.samples))
     assert all(windows[-1].sizes[part] > 0 for part in ("memtables", "search indexes", "memory"))
+    assert any(min(window.cpu.values()) > 0 for window in windows)
     assert tickets == [[sizes(scale)["Customer"], True]]
 
 
