@@ -11,6 +11,7 @@ PINS := -c constraints.txt --build-constraint constraints.txt
 PINNED := install --quiet --disable-pip-version-check $(PINS)
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
+AUDIT := .venv/audit
 DOCS := .venv/docs
 DOCS_READY := $(DOCS)/.ready
 DASHBOARD := app/kotoba_server/gateway/page/index.html
@@ -44,7 +45,7 @@ BASE ?= HEAD
 REGRESSION_SEEDS ?= --regressions
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -67,6 +68,7 @@ help:
 	@echo "  make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "  make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "  make soak             kill, pause and partition real processes, for a minute per test"
+	@echo "  make audit            look up known vulnerabilities of the pinned Python packages"
 	@echo "Compare"
 	@echo "  make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded|compiled"
 	@echo "  make tck-all          run it in each of those modes"
@@ -208,6 +210,12 @@ lint: $(READY) $(CLIENTS_READY)
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
+
+# Not in a tier: its verdict on a commit changes whenever an advisory is published.
+audit: $(READY)
+	@test -x $(AUDIT)/bin/python || $(PYTHON) -m venv --without-pip $(AUDIT)
+	@$(PIP) --python $(AUDIT) $(PINNED) --group audit
+	$(AUDIT)/bin/pip-audit --strict --no-deps --disable-pip --requirement constraints.txt
 
 sim: $(READY)
 	@$(SIMULATE) --backups --first $(FIRST) --count $(SEEDS)

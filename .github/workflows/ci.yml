@@ -70,6 +70,15 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: sudo --preserve-env=HOME make test-containers
 
+  # Runs pip-audit on the pinned Python packages.
+  audit:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+      - run: make audit
+
   # Builds everything that a release consists of, and publishes nothing.
   release:
     if: github.ref_type == 'tag'
