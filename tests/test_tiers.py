@@ -11,6 +11,7 @@ import pytest
 
 from tests.documents import ROOT
 from tests.prerequisites import PREREQUISITES, require
+from tests.simulation.guarantees import GATE_CASES, GUARANTEES
 from tests.tiers import FULL_TESTS, GATE_PROCESS_TESTS
 
 COLLECT = """
@@ -77,6 +78,27 @@ def test_every_case_is_in_the_full_tier_and_every_other_one_is_in_the_gate(tmp_p
     assert len(access) == 2
     assert {*GATE_PROCESS_TESTS, *access} <= gate_files
     assert not [case for case in cases.keys() - gate if case.startswith(tuple(access))]
+
+
+def test_each_documented_guarantee_and_level_has_a_simulation_and_a_mutant():
+    page = (ROOT / "docs/reference/consistency.md").read_text()
+    sections = dict(section.split("\n", 1) for section in page.split("\n## "))
+    guarantees = re.findall(r"(?m)^\d+\. \W*([\w -]+)", sections["Guarantees"])
+    read_levels = re.findall(r"(?m)^\|[^|\n]*`(\w+)`", sections["Read consistency"])
+    isolation_levels = re.findall(r"`(.+?)`", re.search(r"\| Anomaly.*", page)[0])
+    covered = {name for name, evidence in GUARANTEES.items() if evidence.mutant}
+    for names in (guarantees, read_levels, isolation_levels):
+        assert names
+        assert set(names) <= covered
+
+
+@pytest.mark.slow
+def test_the_gate_has_the_simulation_and_the_mutant_of_each_guarantee():
+    files = sorted({case.partition("::")[0] for case in GATE_CASES})
+    options = ("--collect-only", "-q", "-m", "not full")
+    done = run(sys.executable, "-m", "pytest", *options, *files)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert GATE_CASES - set(done.stdout.splitlines()) == set()
 
 
 @pytest.mark.slow

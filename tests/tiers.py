@@ -5,6 +5,8 @@ These slow tests belong to the full tier:
 - those marked ``full``, and those that ``costly.txt`` lists;
 - those that start server processes, unless ``GATE_PROCESS_TESTS`` lists them;
 - every case of a test with a ``seed`` parameter but those of its first seed.
+
+Only the marker applies to the cases of ``simulation/guarantees.py``, and a test forbids it there.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
+
+from tests.simulation.guarantees import GATE_CASES
 
 __all__ = ["FULL_TESTS", "GATE_PROCESS_TESTS", "full_tier"]
 
@@ -47,7 +51,7 @@ def full_tier(items: Iterable[pytest.Item]) -> Iterator[pytest.Item]:
             seed != first_seeds.setdefault(item.nodeid.partition("[")[0], seed)
             or item.nodeid.startswith(FULL_TESTS)
             or ("process" in markers and not item.nodeid.startswith(GATE_PROCESS_TESTS))
-        )
+        ) and item.nodeid not in GATE_CASES
         is_installed = item.nodeid.startswith("tests/installed/")
         if "full" in markers or is_installed or ("slow" in markers and is_costly):
             yield item

@@ -13,7 +13,7 @@ from tests.simulation.mutants.hunt import Mutant, hunt
 pytestmark = [*BROKEN_RUNS]
 
 
-@pytest.mark.full
+@pytest.mark.slow
 @pytest.mark.parametrize("mutant", CATALOGUE, ids=lambda mutant: mutant.name)
 def test_each_mutant_is_detected_by_its_checker(mutant: Mutant) -> None:
     assert hunt(mutant).checker == mutant.checker
