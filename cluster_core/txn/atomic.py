@@ -264,7 +264,7 @@ class AtomicExecutor:
             entry = recall(evaluation, item.dedupe, item.fingerprint)
             if entry is not None:
                 return self._repeated(item, entry, evaluation, replica)
-            if item.asks:
+            if item.asks and not item.known_results:
                 return _when_confirmed(replica, TransactionResult([], self._clock.now()))
             require_record_quota(replica, item.dedupe)
         replica.require_open()
@@ -314,14 +314,19 @@ class AtomicExecutor:
     def _remember(
         self, item: TransactionItem, replica: Replica, draft: Draft, deadline: float
     ) -> Awaitable[TransactionResult]:
-        """Write only an idempotency record: the fingerprint and any error or statement response."""
+        """Write only an idempotency record: the fingerprint and any known response."""
         now = self._clock.now()
         draft.advance(now)
         entry = IdempotencyRecord(
-            item.fingerprint, [], now, refusal=item.refusal, answer=item.answer or b""
+            item.fingerprint,
+            item.known_results,
+            now,
+            refusal=item.refusal,
+            answer=item.answer or b"",
         )
         remember(replica, draft, item.dedupe, entry)
-        return _when_applied(replica.propose(draft, deadline), TransactionResult([], now))
+        result = TransactionResult(item.known_results, now)
+        return _when_applied(replica.propose(draft, deadline), result)
 
     def _write(
         self,

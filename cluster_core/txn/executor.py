@@ -5,8 +5,8 @@ the same event-loop turn. A multi-partition operation uses two-phase commit
 (``two_phase_commit.py``). Both kinds pass through here, up to a whole batch at a time, so that a
 batch shares log entries and network frames.
 
-Operations that change or delete the same entity take effect in their order. Whenever one is put
-off, by a lock, a claim or its own two-phase commit, the later ones are *held back* until it ends.
+Operations that change or delete the same entity take effect in their order.
+``entity_order.py`` queues them.
 """
 
 from __future__ import annotations
@@ -24,15 +24,12 @@ from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.scheduling.pacer import paced_until
 from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
+from cluster_core.common.types import Digest, EntityId, GroupId, group_of, id_of
 from cluster_core.errors import (
     Conflict,
-    InternalError,
     KeyMoved,
     KotobaError,
-    OutcomeUnknown,
     RetryError,
-    Unavailable,
 )
 from cluster_core.graph.evaluation.decompose import decompose
 from cluster_core.graph.evaluation.evaluate import evaluate
@@ -52,7 +49,6 @@ from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
 from cluster_core.graph.model.work import record_work
 from cluster_core.graph.requests.operations import (
     CreateNode,
-    DeleteEdge,
     DeleteNode,
     Operation,
     OperationResult,
@@ -64,10 +60,11 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
-from cluster_core.txn.attempt import Request, Transaction
+from cluster_core.txn.attempt import Request
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.claims.claimant import Claimant, Claimants
 from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
+from cluster_core.txn.entity_order import HeldBack, Job, is_temporary
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     recall,
@@ -82,7 +79,7 @@ from cluster_core.txn.read_validation import blocking_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
-__all__ = ["Executor", "behind_undecided"]
+__all__ = ["Executor"]
 
 _RECORD_WORK_PER_JOB: Final = 2
 JOBS_PER_TURN: Final = 500
@@ -103,7 +100,6 @@ _SEEK_ENTRIES: Final = 10
 """Starting a scan takes as long as reading this many entries."""
 
 _LATE: Final = "another transaction holds a conflicting lock; try again"
-_OF_STORED_ENTITY: Final = (UpdateNode, UpdateEdge, DeleteNode, DeleteEdge)
 
 
 class _Begun(Enum):
@@ -117,76 +113,6 @@ class _Begun(Enum):
     """It touches several partitions, or an earlier attempt is undecided."""
     BLOCKED = auto()
     """It waits for a lock."""
-
-
-class _Job:
-    """The execution state of one item, which ends with a result or an error."""
-
-    __slots__ = (
-        "again",
-        "begin",
-        "blocked_by",
-        "edge_keys",
-        "error",
-        "follows",
-        "item",
-        "owner",
-        "result",
-        "transaction",
-    )
-
-    def __init__(self, item: Item) -> None:
-        self.item = item
-        self.begin: Timestamp = 0
-        """The begin timestamp of its first transaction, kept across retries."""
-        self.result: OperationResult | None = None
-        self.error: KotobaError | None = None
-        self.transaction: Transaction | None = None
-        self.again = False
-        """Its transaction lost a conflict and must be retried."""
-        self.blocked_by: asyncio.Future[None] | None = None
-        """Completes when the blocking lock is released."""
-        self.edge_keys: WantedEdgeKeys | None = None
-        self.owner = 0
-        """The number of the claimant that has acquired what another transaction had locked."""
-        self.follows: _Job | None = None
-        """The earlier job on the same entity that holds this one back."""
-
-    def resume(self) -> bool:
-        """Return True if this job may run, now that the one that held it back has ended.
-
-        If that one will be tried again, by this server or by the client, this one shares its fate.
-        """
-        assert self.follows is not None
-        error, self.follows = self.follows.error, None
-        if isinstance(error, OutcomeUnknown):
-            self.error = behind_undecided()
-        elif _is_temporary(error):
-            self.error = error
-        return self.error is None
-
-    def outcome(self) -> OperationResult | KotobaError:
-        if self.error is not None:
-            return self.error
-        return self.result or InternalError("an operation ended without an outcome")
-
-
-class _Postponed:
-    """The first job of a pass that was put off, for each stored entity."""
-
-    __slots__ = ("by_entity",)
-
-    def __init__(self) -> None:
-        self.by_entity: dict[Digest, _Job] = {}
-
-    def add(self, job: _Job) -> None:
-        if isinstance(operation := job.item.operation, _OF_STORED_ENTITY):
-            self.by_entity.setdefault(operation.digest, job)
-
-    def holds_back(self, job: _Job) -> bool:
-        if isinstance(operation := job.item.operation, _OF_STORED_ENTITY):
-            job.follows = self.by_entity.get(operation.digest)
-        return job.follows is not None
 
 
 class Executor:
@@ -227,19 +153,20 @@ class Executor:
         An item's error is returned in its position, never raised.
         """
         await self._learn_dead_edges(items)
-        jobs = [_Job(item) for item in items]
+        jobs = [Job(item) for item in items]
         await self._run(jobs, deadline, durable_here)
         if may_wait:
             await self._run_blocked(jobs, deadline, durable_here)
         return [job.outcome() for job in jobs]
 
-    async def _run(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
+    async def _run(self, jobs: list[Job], deadline: float, durable_here: bool) -> None:
+        held_back = HeldBack()
         while jobs:
             late = await self._pass(jobs, deadline, durable_here)
             await asyncio.gather(*(self._try_until(job, deadline, durable_here) for job in late))
-            jobs = [job for job in jobs if job.follows is not None and job.resume()]
+            jobs = held_back.advance(jobs)
 
-    async def _run_blocked(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
+    async def _run_blocked(self, jobs: list[Job], deadline: float, durable_here: bool) -> None:
         """Run the jobs again that a claim has blocked. They wait together, as one claimant."""
         claimant: Claimant | None = None
         try:
@@ -256,7 +183,7 @@ class Executor:
             if claimant is not None:
                 claimant.end()
 
-    async def _try_until(self, job: _Job, deadline: float, durable_here: bool) -> None:
+    async def _try_until(self, job: Job, deadline: float, durable_here: bool) -> None:
         """Retry a blocked or conflicted job by itself until it finishes or times out."""
         backoff = Backoff(self._random, deadline)
         late = [job]
@@ -281,7 +208,7 @@ class Executor:
         replica, evaluation = self._router.leading(group_of(item.partition))
         replica.require_open()
         draft = replica.draft()
-        job = _Job(item)
+        job = Job(item)
         begun = self._begin(job, replica, evaluation, draft)
         if begun is _Begun.WRITTEN:
             applied = replica.propose(draft, deadline)
@@ -323,13 +250,13 @@ class Executor:
                     if live or replica.evaluation is None:
                         break
 
-    async def _pass(self, jobs: list[_Job], deadline: float, durable_here: bool) -> list[_Job]:
+    async def _pass(self, jobs: list[Job], deadline: float, durable_here: bool) -> list[Job]:
         """Attempt all ``jobs`` once, and return those that must be retried."""
-        by_group: dict[GroupId, list[_Job]] = {}
+        by_group: dict[GroupId, list[Job]] = {}
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
-        postponed = _Postponed()
+        postponed: set[Digest] = set()
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
@@ -355,8 +282,8 @@ class Executor:
         return blocked + [job for job in begun if job.again]
 
     def _portions(
-        self, group: GroupId, jobs: list[_Job], work_max: int
-    ) -> Iterator[tuple[list[_Job], int]]:
+        self, group: GroupId, jobs: list[Job], work_max: int
+    ) -> Iterator[tuple[list[Job], int]]:
         """Cut ``jobs`` into the portions of one turn, each with its work in plain jobs."""
         begin = work = 0
         for end, job in enumerate(jobs, 1):
@@ -380,8 +307,8 @@ class Executor:
     def _begin_group(
         self,
         group: GroupId,
-        jobs: list[_Job],
-        postponed: _Postponed,
+        jobs: list[Job],
+        postponed: set[Digest],
         deadline: float,
         durable_here: bool,
     ) -> Awaitable[None]:
@@ -393,12 +320,13 @@ class Executor:
         except RetryError as error:
             for job in jobs:
                 job.error = error
-                postponed.add(job)
+                postponed.add(job.entity)
             return _nothing()
-        written: list[_Job] = []
-        confirming: list[_Job] = []
+        written: list[Job] = []
+        confirming: list[Job] = []
         for job in jobs:
-            if postponed.by_entity and postponed.holds_back(job):
+            if postponed and (entity := job.entity) and entity in postponed:
+                job.is_held_back = True
                 continue
             begun = self._begin(job, replica, evaluation, draft)
             if begun is _Begun.WRITTEN:
@@ -406,8 +334,8 @@ class Executor:
                 continue
             if begun is _Begun.ANSWERED:
                 confirming.append(job)
-            if begun is not _Begun.ANSWERED or _is_temporary(job.error):
-                postponed.add(job)
+            if begun is not _Begun.ANSWERED or is_temporary(job.error):
+                postponed.add(job.entity)
         applied: Awaitable[object] | None = None
         if draft:
             proposed = applied = replica.propose(draft, deadline)
@@ -420,9 +348,9 @@ class Executor:
 
     async def _settle(
         self,
-        written: list[_Job],
+        written: list[Job],
         applied: Awaitable[object] | None,
-        confirming: list[_Job],
+        confirming: list[Job],
         confirmed: Awaitable[None] | None,
     ) -> None:
         if applied is not None:
@@ -438,7 +366,7 @@ class Executor:
                 for job in confirming:
                     job.error = error
 
-    def _begin(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
+    def _begin(self, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
         """Evaluate one item without yielding. An error is stored in the job, never raised."""
         try:
             return self._evaluate(job, replica, evaluation, draft)
@@ -453,9 +381,7 @@ class Executor:
             job.error = error
             return _Begun.ANSWERED
 
-    def _evaluate(
-        self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft
-    ) -> _Begun:
+    def _evaluate(self, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
         item = job.item
         if item.dedupe:
             earlier = self._repeated(job, evaluation)
@@ -511,7 +437,7 @@ class Executor:
             _require_unheld(job, replica, evaluation, outcomes)
         return self._write(job, replica, draft, outcomes)
 
-    def _create(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
+    def _create(self, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
         """Create a vertex whose block the sender has already built."""
         item = job.item
         assert isinstance(item.operation, CreateNode)
@@ -523,7 +449,7 @@ class Executor:
             _require_unheld(job, replica, evaluation, [outcome])
         return self._write(job, replica, draft, [outcome])
 
-    def _repeated(self, job: _Job, evaluation: Evaluation) -> _Begun | None:
+    def _repeated(self, job: Job, evaluation: Evaluation) -> _Begun | None:
         """Handle a retry of an executed or undecided request; return None if it is new.
 
         Raises IdempotencyKeyReused.
@@ -538,7 +464,7 @@ class Executor:
         job.result = entry.results[0]
         return _Begun.ANSWERED
 
-    def _write(self, job: _Job, replica: Replica, draft: Draft, outcomes: list[Outcome]) -> _Begun:
+    def _write(self, job: Job, replica: Replica, draft: Draft, outcomes: list[Outcome]) -> _Begun:
         answer = answer_of(outcomes)
         item = job.item
         relative = item.partition - self._partitions.first
@@ -564,7 +490,7 @@ class Executor:
             remember_batch(replica, draft, item.batch, item.fingerprint, timestamp)
         return _Begun.WRITTEN
 
-    async def _run_transactions(self, jobs: list[_Job], deadline: float) -> None:
+    async def _run_transactions(self, jobs: list[Job], deadline: float) -> None:
         """Run one attempt of each job's transaction, and set ``again`` on those to be retried."""
         begun = [job.transaction for job in jobs if job.transaction is not None]
         runs: list[asyncio.Future[None]] = []
@@ -584,19 +510,10 @@ class Executor:
             job.error = None if transaction.again else transaction.error
 
 
-def behind_undecided() -> Unavailable:
-    """Return the error of an operation that was held back by one with an unknown outcome."""
-    return Unavailable("an earlier operation on this entity is undecided; try again")
-
-
 def _raised(outcome: OperationResult | KotobaError) -> OperationResult:
     if isinstance(outcome, KotobaError):
         raise outcome
     return outcome
-
-
-def _is_temporary(error: KotobaError | None) -> bool:
-    return isinstance(error, RetryError) or is_blocked(error)
 
 
 async def _nothing() -> None:
@@ -626,7 +543,7 @@ def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:
 
 
 def _require_unheld(
-    job: _Job, replica: Replica, evaluation: Evaluation, outcomes: list[Outcome]
+    job: Job, replica: Replica, evaluation: Evaluation, outcomes: list[Outcome]
 ) -> None:
     """Raise if the writes touch the claim or the read set of another transaction."""
     writes = [write for outcome in outcomes for write in outcome.writes]

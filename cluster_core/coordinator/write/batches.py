@@ -5,14 +5,13 @@ A batch runs in waves. Each wave holds the operations whose refs the earlier wav
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from operator import itemgetter
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import Assembler, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import (
@@ -20,6 +19,7 @@ from cluster_core.coordinator.write.delivery import (
     Outcome,
 )
 from cluster_core.coordinator.write.format1_requests import Format1Requests
+from cluster_core.coordinator.write.idempotent_merges import IdempotentMerges
 from cluster_core.coordinator.write.item_builder import (
     BatchOrigin,
     ItemBuilder,
@@ -36,15 +36,12 @@ from cluster_core.errors import (
     IdempotencyKeyReused,
     InternalError,
     KotobaError,
-    OutcomeUnknown,
     RefusedBefore,
-    RetryError,
 )
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
     dependency_groups,
-    subject_of,
     with_refs,
 )
 from cluster_core.graph.model.value_gates import check_storable
@@ -61,16 +58,12 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.graph.requests.validation import check_operation, work_of
 from cluster_core.replication.router import Router
-from cluster_core.txn.executor import behind_undecided
 from cluster_core.txn.items import Item
 
 __all__ = ["Batches"]
 
 OPERATIONS_PER_TURN: Final = 150
 """Operations of a batch validated and placed between yields, at about 10 µs each."""
-
-KEYED_OPERATIONS_AT_ONCE: Final = 64
-"""Concurrent keyed operations of a batch under an Idempotency-Key. Each is its own transaction."""
 
 
 class Batches:
@@ -221,45 +214,16 @@ class Batches:
         origin: BatchOrigin,
         deadline: float,
     ) -> None:
-        """Execute the keyed operations of a batch.
-
-        Under an Idempotency-Key, each is a separate request whose key includes its position. As
-        everywhere in a batch, errors are not stored.
-        """
+        """Execute the keyed operations of a batch."""
         if origin.key is None:
             found = await self._merges.each([one for _, one in finding], eventual, deadline)
             for (position, _), outcome in zip(finding, found, strict=True):
                 outcomes[position] = outcome
             return
-        turns = asyncio.Semaphore(KEYED_OPERATIONS_AT_ONCE)
-
-        async def alone(position: int, one: FindingOperation) -> Outcome:
-            key = f"{origin.key}\0{position}"
-            async with turns:
-                try:
-                    done = await self._transactions.execute(
-                        [one], key, origin.principal, deadline, stores_errors=False
-                    )
-                except KotobaError as error:
-                    error.extra.pop("index", None)
-                    return error
-                return done.results[0]
-
-        async def in_order(chain: list[tuple[int, FindingOperation]]) -> None:
-            """A retry of the batch repeats a failed operation, so none may have overtaken it."""
-            outcome: Outcome | None = None
-            for position, one in chain:
-                if isinstance(outcome, OutcomeUnknown):
-                    outcome = behind_undecided()
-                elif not isinstance(outcome, RetryError):
-                    outcome = await alone(position, one)
-                outcomes[position] = outcome
-
-        by_subject: dict[Hashable, list[tuple[int, FindingOperation]]] = {}
-        async for chunk in in_slices(finding, OPERATIONS_PER_TURN):
-            for position, one in chunk:
-                by_subject.setdefault(subject_of(one) or position, []).append((position, one))
-        await asyncio.gather(*map(in_order, by_subject.values()))
+        merges = IdempotentMerges(
+            self._transactions, origin.key, origin.principal, deadline, outcomes
+        )
+        await merges.execute(finding)
 
 
 def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:

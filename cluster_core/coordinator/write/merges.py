@@ -7,12 +7,14 @@ could overwrite another client's later write.
 
 Operations on one subject (``subject_of``) take effect in their order. A round leaves out those
 behind one that is not sent, or that is sent as a creation, which may turn out to be an update. The
-executor keeps the order of the rest.
+executor keeps the order of the rest. A creation that fails also answers the following merges that
+would fail for the same reason.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -36,6 +38,7 @@ from cluster_core.errors import (
     KotobaError,
     NotFound,
     Overloaded,
+    RequestError,
     RetryError,
 )
 from cluster_core.graph.evaluation.keyed_operations import (
@@ -54,7 +57,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
 from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
 from cluster_core.graph.model.blocks import NONCE_BYTES, encode_content
 from cluster_core.graph.model.cid import parse_cid
-from cluster_core.graph.model.values import invalid
+from cluster_core.graph.model.values import encode_message, invalid
 from cluster_core.graph.requests.nonces import home_partition, place_among
 from cluster_core.graph.requests.operations import (
     BatchOperation,
@@ -64,12 +67,13 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     TransactionResult,
     UpdateEdge,
+    UpdateNode,
 )
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import Item
 from cluster_core.txn.key_owners import KeyOwners
 
-__all__ = ["LATE", "PAUSE_S", "Merges", "TransactionLookups"]
+__all__ = ["KEYS_PER_TURN", "LATE", "PAUSE_S", "Merges", "TransactionLookups"]
 
 PAUSE_S = 0.005
 """Pause before a lookup is repeated."""
@@ -89,6 +93,9 @@ OWN_REFUSALS: Final = 10
 not find. Beyond that, the conflict must come from another operation of the transaction on the new
 vertex.
 """
+
+FAILURES_KEPT: Final = 16
+"""The latest failed creations of a subject, with which its next merge is compared."""
 
 KEYS_PER_TURN: Final = 200
 """Operations whose keys are computed between yields, at about 10 µs each."""
@@ -113,6 +120,7 @@ class _MergeState:
     timeout_error: KotobaError = field(default_factory=lambda: Conflict(LATE))
     """The error to report at the deadline."""
     outcome: Outcome | None = None
+    is_held_back: bool = False
 
     def follow(self, earlier: _MergeState) -> None:
         """Learn from an operation on the same subject, which has held this one back for a round.
@@ -124,6 +132,57 @@ class _MergeState:
             self.outcome = outcome
         elif isinstance(self.asked.operation, MergeEdge):
             self.edge = outcome.digest if isinstance(outcome, OperationResult) else earlier.edge
+
+
+class _Chain:
+    """The operations that are held back behind ``head``, which has the same subject."""
+
+    def __init__(self, head: _MergeState) -> None:
+        self.head = head
+        self.waiting: deque[_MergeState] = deque()
+        self._failures: deque[tuple[FindingOperation, RequestError]] = deque(maxlen=FAILURES_KEPT)
+
+    def advance(self, was_creation: bool) -> None:
+        """Release operations after a round: one at a time while creations fail, or else all."""
+        head = self.head
+        if was_creation and head.outcome is None and head.refused:
+            return
+        if not (was_creation and isinstance(head.outcome, RequestError)):
+            while self.waiting:
+                self._release().follow(head)
+            return
+        self._failures.append((head.asked, head.outcome))
+        while self.waiting and self.head.outcome is not None:
+            self.head = self._release()
+            self.head.outcome = self._known_failure(self.head.asked)
+
+    def _known_failure(self, operation: FindingOperation) -> RequestError | None:
+        for failed, error in self._failures:
+            if _fails_alike(failed.operation, operation.operation, error):
+                return error
+        return None
+
+    def _release(self) -> _MergeState:
+        state = self.waiting.popleft()
+        state.is_held_back = False
+        return state
+
+
+def _fails_alike(failed: object, merge: object, error: RequestError) -> bool:
+    """Return True if the creation for ``merge`` has what made that for ``failed`` fail."""
+    if isinstance(failed, MergeEdge) and isinstance(merge, MergeEdge):
+        lacks_end = isinstance(error, NotFound)
+        return lacks_end or encode_message(failed) == encode_message(merge)
+    if not (isinstance(failed, MergeNode) and isinstance(merge, MergeNode)):
+        return False
+    first, second = node_creation(failed), node_creation(merge)
+    names = {*first.properties, *second.properties}
+    if isinstance(error, AlreadyExists):
+        names = error.extra.get("properties", names)
+    return first.labels == second.labels and all(
+        encode_content(first.properties.get(name)) == encode_content(second.properties.get(name))
+        for name in names
+    )
 
 
 class Merges:
@@ -169,13 +228,13 @@ class Merges:
 
     async def _try(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:
         await self._find_keys(tries, deadline)
-        look_s = LOOK_S
-        while left := [one for one in tries if one.outcome is None]:
-            if not await self._round(left, eventual, look_s, deadline):
+        look_s, chains = LOOK_S, dict[Hashable, _Chain]()
+        while left := _runnable(tries):
+            if not await self._round(left, chains, eventual, look_s, deadline):
                 look_s = max(LOOK_S, min(2 * look_s, left_ms(deadline) / 2_000))
-            if any(one.outcome is None for one in left):
-                if asyncio.get_running_loop().time() >= deadline:
-                    break
+            if asyncio.get_running_loop().time() >= deadline:
+                break
+            if _runnable(left):
                 await asyncio.sleep(PAUSE_S)
 
     async def _find_keys(self, tries: list[_MergeState], deadline: float) -> None:
@@ -193,7 +252,12 @@ class Merges:
         return KeyResolver(self._indexes)
 
     async def _round(
-        self, tries: list[_MergeState], eventual: bool, look_s: float, deadline: float
+        self,
+        tries: list[_MergeState],
+        chains: dict[Hashable, _Chain],
+        eventual: bool,
+        look_s: float,
+        deadline: float,
     ) -> bool:
         """Look up the keys and execute the operations. Return False if none could be sent."""
         soon = min(deadline, within(look_s))
@@ -201,17 +265,21 @@ class Merges:
         sent: list[tuple[_MergeState, Item]] = []
         hindered: list[_MergeState] = []
         undecided: dict[Hashable, _MergeState] = {}
-        held_back: list[_MergeState] = []
+        creating: set[Hashable] = set()
         for number, one in enumerate(tries, 1):
             if number % CREATIONS_PER_TURN == 0:
                 await give_way()
             if one.subject is not None and one.subject in undecided:
-                held_back.append(one)
+                if one.subject not in chains:
+                    chains[one.subject] = _Chain(undecided[one.subject])
+                chains[one.subject].waiting.append(one)
+                one.is_held_back = True
                 continue
             try:
                 sent.append((one, item := self._item(one, owners)))
                 if isinstance(item.operation, CreateNode | CreateEdge):
                     undecided[one.subject] = one
+                    creating.add(one.subject)
             except CutOff as error:
                 one.outcome = error
             except RetryError as error:
@@ -224,10 +292,18 @@ class Merges:
         for (one, item), outcome in zip(sent, outcomes, strict=True):
             if isinstance(outcome, OperationResult):
                 one.outcome = one.asked.answer(outcome)
+            elif (
+                item.found
+                and isinstance(item.operation, UpdateNode)
+                and isinstance(outcome, NotFound)
+            ):
+                continue  # an earlier merge may create the node again
             elif not _is_lookup_stale(one, item.operation, outcome):
                 one.outcome = outcome
-        for one in held_back:
-            one.follow(undecided[one.subject])
+        for subject, chain in list(chains.items()):
+            chain.advance(subject in creating)
+            if not chain.waiting:
+                del chains[subject]
         await self._find_keys(hindered, deadline)  # an index may have been recreated
         return bool(sent)
 
@@ -442,6 +518,10 @@ class TransactionLookups:
                 latest[merged] = found[index]
             if merged in latest:
                 self._edges[index, merged] = latest[merged]
+
+
+def _runnable(states: list[_MergeState]) -> list[_MergeState]:
+    return [state for state in states if state.outcome is None and not state.is_held_back]
 
 
 async def _keys_of(

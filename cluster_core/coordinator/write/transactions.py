@@ -17,6 +17,7 @@ from cluster_core.coordinator.write.assembly import Assembler, created_once, fin
 from cluster_core.coordinator.write.delivery import (
     OBSTACLES,
     Delivery,
+    Outcome,
     client_error,
     unknown,
 )
@@ -37,6 +38,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
 )
 from cluster_core.graph.requests.operations import (
     BatchOperation,
+    OperationResult,
     TransactionResult,
 )
 from cluster_core.txn.items import TransactionItem
@@ -91,6 +93,28 @@ class Transactions:
                 asked = msgspec.structs.replace(asked, asks=True)
             earlier = await self.refuse(asked, error, deadline)
             return lookups.answer(created_once(earlier))
+
+    async def record(
+        self,
+        operation: FindingOperation,
+        outcome: Outcome,
+        key: str,
+        principal: str,
+        deadline: float,
+    ) -> Outcome | None:
+        """Answer an operation that is known to have no effect, and store a result under ``key``.
+
+        A stored response takes precedence. Returns None if the operation must be executed after
+        all, because of an older release's leader or records.
+        """
+        if self._format1.may_exist:
+            return None
+        results = [outcome] if isinstance(outcome, OperationResult) else []
+        item = self._assembler.named(key, principal, await fingerprint_in_pauses([operation]))
+        item = msgspec.structs.replace(item, asks=True, known_results=results)
+        if stored := (await self._delivery.transaction(item, deadline)).results:
+            return operation.answer(stored[0])
+        return None if results else outcome
 
     async def refuse(
         self, asked: TransactionItem, error: RequestError, deadline: float

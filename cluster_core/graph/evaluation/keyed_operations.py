@@ -218,18 +218,23 @@ def dependency_groups(
     """Split (position, operation) pairs into groups that run one after the other.
 
     An operation that refers to a key merged earlier in the batch waits for that merge, as for a
-    ref. No operation is in an earlier group than its predecessor on the same subject.
+    ref. No operation is in an earlier group than its predecessor on the same subject. Merges and
+    updates of one node share a group while it keeps its key, however often they alternate.
     """
     if not any(one.keys for _, one in batch):
         return [list(batch)] if batch else []
     merged_in: dict[Hashable, int] = {}
     changed_in: dict[Hashable, int] = {}
+    displaced: set[Hashable] = set()
     groups: list[list[tuple[int, FindingOperation]]] = []
     for position, one in batch:
         subject = subject_of(one)
         level = changed_in.get(subject, 0)
-        for key in one.keys.values() if merged_in else ():
-            level = max(level, merged_in.get(_identity(key), -1) + 1)
+        if "cid" in one.keys and not _keeps_key(one):
+            displaced.add(subject)
+        if not (level and "cid" in one.keys and subject not in displaced):
+            for key in one.keys.values() if merged_in else ():
+                level = max(level, merged_in.get(_identity(key), -1) + 1)
         if subject is not None:
             changed_in[subject] = level
         if isinstance(one.operation, MergeNode):
@@ -238,6 +243,15 @@ def dependency_groups(
             groups.append([])
         groups[level].append((position, one))
     return groups
+
+
+def _keeps_key(keyed: FindingOperation) -> bool:
+    update = keyed.operation
+    return (
+        isinstance(update, UpdateNode)
+        and update.labels is None
+        and update.properties.keys().isdisjoint(keyed.keys["cid"].key)
+    )
 
 
 def subject_of(asked: FindingOperation) -> Hashable:

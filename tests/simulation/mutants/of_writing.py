@@ -19,7 +19,8 @@ from cluster_core.replication.messaging import rpc
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.txn import idempotency
-from cluster_core.txn.executor import Executor, _Begun, _Job
+from cluster_core.txn.entity_order import Job
+from cluster_core.txn.executor import Executor, _Begun
 from cluster_core.txn.idempotency import IdempotencyRecord
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -84,7 +85,7 @@ def logs_idempotency_record_separately(patch: pytest.MonkeyPatch) -> None:
     write = Executor._write
 
     def late(
-        self: Executor, job: _Job, replica: Replica, draft: Draft, outcomes: list[Outcome]
+        self: Executor, job: Job, replica: Replica, draft: Draft, outcomes: list[Outcome]
     ) -> _Begun:
         item = job.item
         job.item = msgspec.structs.replace(item, dedupe=b"")
@@ -94,7 +95,7 @@ def logs_idempotency_record_separately(patch: pytest.MonkeyPatch) -> None:
             asyncio.get_running_loop().call_later(0.1, remember, self, job)
         return begun
 
-    def remember(self: Executor, job: _Job) -> None:
+    def remember(self: Executor, job: Job) -> None:
         assert job.result is not None
         item, group = job.item, group_of(job.item.partition)
         entry = IdempotencyRecord(item.fingerprint, [job.result], job.result.timestamp)

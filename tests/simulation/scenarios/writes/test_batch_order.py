@@ -1,7 +1,9 @@
 """Tests that the operations of a batch on one entity keep their order when one is put off."""
 
 import asyncio
+from random import Random
 
+import msgspec
 import pytest
 
 from cluster_core.errors import Conflict
@@ -18,6 +20,9 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     UpdateNode,
 )
+from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.key_owners import KeyOwners
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.lock_waits import HOLD, waiting
 from tests.simulation.schedules.open_transactions import Session, prepared
@@ -132,3 +137,94 @@ def test_the_last_operation_on_an_entity_wins(operations, read, idempotency_key)
         assert await cypher(world.nodes[2], read) == [[5]]
 
     play(1, scenario)
+
+
+async def with_emails(world):
+    await with_users(world)
+    await cypher(world.nodes[0], "CREATE CONSTRAINT FOR (u:User) REQUIRE u.email IS UNIQUE")
+    await cypher(world.nodes[0], "MATCH (u:User) SET u.email = u.id")
+    await asyncio.sleep(1)
+
+
+REPEATED = {
+    "edges": [merge_edge({"n": 1})],
+    "parents": [merge(1, {}), merge(2, {}), merge(1, {"n": 1}), update_by_key(2, {"n": 1})],
+    "failures": [merge(9, {"email": 1}), merge(9, {"email": 2}), merge(1, {"email": 2})],
+}
+
+
+@pytest.mark.parametrize("idempotency_key", [None, "key"])
+@pytest.mark.parametrize("kind", REPEATED)
+def test_repeats_need_no_lookups_or_commits_of_their_own(monkeypatch, kind, idempotency_key):
+    steps = []
+
+    def counted(method):
+        return lambda *arguments: steps.append(method) or method(*arguments)
+
+    async def scenario(world):
+        await with_emails(world)
+        monkeypatch.setattr(TwoPhaseCommit, "begin", counted(TwoPhaseCommit.begin))
+        monkeypatch.setattr(KeyOwners, "each", counted(KeyOwners.each))
+        done = await batch(world.nodes[1], REPEATED[kind] * 40, idempotency_key=idempotency_key)
+        codes = {getattr(outcome, "code", "ok") for outcome in done}
+        assert codes == {"already_exists" if kind == "failures" else "ok"}
+        assert len(steps) < 30
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("has_old_leaders", [False, True])
+def test_a_retry_executes_no_repeat_again(monkeypatch, has_old_leaders):
+    execute = AtomicExecutor._execute
+
+    def without_known_results(executor, item, deadline):
+        return execute(executor, msgspec.structs.replace(item, known_results=[]), deadline)
+
+    async def scenario(world):
+        await with_users(world)
+        operations = [merge_edge({"n": 1})] * 6
+        if has_old_leaders:
+            monkeypatch.setattr(AtomicExecutor, "_execute", without_known_results)
+        first = await batch(world.nodes[1], operations, idempotency_key="key")
+        await cypher(world.nodes[0], "MATCH ()-[r:KNOWS]->() SET r.n = 2")
+        monkeypatch.setattr(AtomicExecutor, "_execute", without_known_results)
+        assert await batch(world.nodes[2], operations, idempotency_key="key") == first
+        assert await cypher(world.nodes[0], "MATCH ()-[r:KNOWS]->() RETURN r.n") == [[2]]
+
+    play(1, scenario)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("idempotency_key", [None, "key"])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_batch_with_repeats_equals_its_operations_one_by_one(seed, idempotency_key):
+    random, histories = Random(seed), []
+    changes = [{}, {"n": 1}, {"n": 1.0}, {"email": 2}, {"email": 2, "n": 3}, {"email": 7}]
+    choices = [make(1, change) for make in (merge, update_by_key) for change in changes]
+    creation = MergeNode(label="User", key={"id": 1}, properties={"n": 1}, on_create={"n": 0})
+    choices += [FindingOperation(creation), merge(1, {"email": 2})]
+    operations = []
+    for _ in range(3):
+        for operation in random.choices(choices, k=10):
+            operations += [operation] * random.choice([1, 1, 4])
+        operations += [merge(1, {}), DELETE_FIRST, DELETE_FIRST, merge(1, {"email": 2})]
+
+    async def scenario(world):
+        await with_emails(world)
+        node, versions = world.nodes[1], {}
+        if histories:
+            done = [(await batch(node, [operation]))[0] for operation in operations]
+        else:
+            done = await batch(node, operations, idempotency_key=idempotency_key, timeout_ms=60_000)
+        histories.append(
+            [
+                (outcome.created, versions.setdefault(outcome.version, len(versions)))
+                if isinstance(outcome, OperationResult)
+                else outcome.code
+                for outcome in done
+            ]
+        )
+
+    play(seed, scenario)
+    play(seed, scenario)
+    assert histories[0] == histories[1]

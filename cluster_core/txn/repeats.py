@@ -1,0 +1,43 @@
+"""Memoized outcomes for a batch that repeats an operation on one entity.
+
+Operations on one entity run in order, and each may need a two-phase commit. But one that has left
+the entity unchanged would end the same way if it ran again at that moment. Its repeats therefore
+take its outcome without running, until the entity has another version.
+"""
+
+from __future__ import annotations
+
+from cluster_core.common.types import Digest
+from cluster_core.errors import KotobaError, RequestError
+from cluster_core.graph.requests.operations import DeleteEdge, DeleteNode, OperationResult
+
+__all__ = ["Repeats"]
+
+
+class Repeats:
+    """The operations that have had no effect on an entity's current version.
+
+    A *signature* is an encoding of an operation, since Python treats 1, 1.0 and True as equal.
+    """
+
+    __slots__ = ("_version", "outcomes")
+
+    def __init__(self) -> None:
+        self.outcomes: dict[bytes, OperationResult | KotobaError] = {}
+        """By signature."""
+        self._version: Digest | None = None
+
+    def note(
+        self, operation: object, signature: bytes, outcome: OperationResult | KotobaError
+    ) -> None:
+        """Record the outcome of the entity's next operation."""
+        version = None
+        if isinstance(outcome, OperationResult) and not isinstance(
+            operation, DeleteNode | DeleteEdge
+        ):
+            version = outcome.version
+        if isinstance(outcome, RequestError) or (version and version == self._version):
+            self.outcomes[signature] = outcome
+        else:
+            self.outcomes.clear()
+            self._version = version
