@@ -76,6 +76,7 @@ class Transaction:
         "met_earlier_attempt",
         "needs_locks",
         "own",
+        "predecessor",
         "refused",
         "remote",
         "request",
@@ -101,6 +102,8 @@ class Transaction:
         """Some of ``refused`` are locked by an earlier attempt at the same edges."""
         self.late: tuple[GroupId, ...] = ()
         """Participants that neither prepared nor rejected their parts."""
+        self.predecessor: Transaction | None = None
+        """If set, this attempt commits only right after that one, in the same log entry."""
         self.resumed = False
         self.again = False
         self.needs_locks = False
@@ -113,6 +116,13 @@ class Transaction:
     @property
     def open(self) -> bool:
         return self.error is None and not self.again
+
+    @property
+    def has_lost_predecessor(self) -> bool:
+        """True after the attempt if it certainly had no effect, and its predecessor has failed."""
+        if self.predecessor is None or self.predecessor.open:
+            return False
+        return self.again or self.result is None
 
     def add(self, index: int, partition: int, part: Part) -> None:
         """Add a part of the operation at ``index``."""

@@ -2,6 +2,10 @@
 
 Whenever a job is put off, by a lock, a claim or its own two-phase commit, the later ones on its
 entity are *held back* in a queue until it ends.
+
+Updates that only check keys in other partitions leave the queue *pipelined*: they are prepared
+together, and the home evaluates them in order, for one log entry. Those behind one that does not
+commit are aborted, and held back again.
 """
 
 from __future__ import annotations
@@ -18,6 +22,7 @@ from cluster_core.errors import (
     RetryError,
     Unavailable,
 )
+from cluster_core.graph.evaluation.parts import KeepKey
 from cluster_core.graph.model.values import encode_message
 from cluster_core.graph.requests.operations import (
     DeleteEdge,
@@ -33,6 +38,9 @@ from cluster_core.txn.repeats import Repeats
 from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
 __all__ = ["HeldBack", "Job", "behind_undecided", "is_temporary"]
+
+RELEASED_MAX: Final = 250
+"""The jobs that leave one queue for a pass, which bounds the aborts behind a failure."""
 
 _OF_STORED_ENTITY: Final = (UpdateNode, UpdateEdge, DeleteNode, DeleteEdge)
 
@@ -51,6 +59,7 @@ class Job:
         "owner",
         "result",
         "transaction",
+        "was_queued",
     )
 
     def __init__(self, item: Item) -> None:
@@ -67,13 +76,22 @@ class Job:
         self.edge_keys: WantedEdgeKeys | None = None
         self.owner = 0
         """The number of the claimant that has acquired what another transaction had locked."""
-        self.is_held_back = False
+        self.is_held_back = self.was_queued = False
 
     @property
     def entity(self) -> Digest:
         """The entity that it changes or deletes. Empty for a creation."""
         operation = self.item.operation
         return operation.digest if isinstance(operation, _OF_STORED_ENTITY) else b""
+
+    @property
+    def can_be_pipelined(self) -> bool:
+        """True for an update from a queue, whose transaction only checks keys outside its home."""
+        if not (self.was_queued and self.transaction and self.transaction.remote):
+            return False
+        parts = (part for share in self.transaction.remote.values() for part in share.parts)
+        is_update = isinstance(self.item.operation, UpdateNode | UpdateEdge)
+        return is_update and all(isinstance(part, KeepKey) for part in parts)
 
     def outcome(self) -> OperationResult | KotobaError:
         if self.error is not None:
@@ -108,11 +126,11 @@ class _Queue:
                 self._release().error = outcome
             else:
                 self._release().result = outcome
-        return [self._release() for _ in range(min(2 * len(ended), len(waiting)))]
+        return [self._release() for _ in range(min(2 * len(ended), len(waiting), RELEASED_MAX))]
 
     def _release(self) -> Job:
         job = self._waiting.popleft()
-        job.is_held_back = False
+        job.is_held_back, job.was_queued = False, True
         return job
 
 

@@ -256,7 +256,7 @@ class Executor:
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
-        postponed: set[Digest] = set()
+        postponed: dict[Digest, Job] = {}  # the last job that was put off on each entity
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
@@ -308,7 +308,7 @@ class Executor:
         self,
         group: GroupId,
         jobs: list[Job],
-        postponed: set[Digest],
+        postponed: dict[Digest, Job],
         deadline: float,
         durable_here: bool,
     ) -> Awaitable[None]:
@@ -320,13 +320,14 @@ class Executor:
         except RetryError as error:
             for job in jobs:
                 job.error = error
-                postponed.add(job.entity)
+                postponed[job.entity] = job
             return _nothing()
         written: list[Job] = []
         confirming: list[Job] = []
         for job in jobs:
             if postponed and (entity := job.entity) and entity in postponed:
-                job.is_held_back = True
+                self._begin_behind(postponed[entity], job, replica, evaluation, draft)
+                postponed[entity] = job
                 continue
             begun = self._begin(job, replica, evaluation, draft)
             if begun is _Begun.WRITTEN:
@@ -335,7 +336,7 @@ class Executor:
             if begun is _Begun.ANSWERED:
                 confirming.append(job)
             if begun is not _Begun.ANSWERED or is_temporary(job.error):
-                postponed.add(job.entity)
+                postponed[job.entity] = job
         applied: Awaitable[object] | None = None
         if draft:
             proposed = applied = replica.propose(draft, deadline)
@@ -345,6 +346,19 @@ class Executor:
         # Confirm after proposing, because these results may depend on the proposed writes.
         confirmed = confirm(replica) if confirming else None
         return self._settle(written, applied, confirming, confirmed)
+
+    def _begin_behind(
+        self, earlier: Job, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft
+    ) -> None:
+        """Pipeline ``job`` behind ``earlier``, or else hold it back."""
+        if earlier.can_be_pipelined and job.item.found == earlier.item.found:
+            begun = self._begin(job, replica, evaluation, draft)
+            assert begun is not _Begun.WRITTEN, "it checks the same keys in other partitions"
+            if job.transaction is not None and job.can_be_pipelined:
+                job.transaction.predecessor = earlier.transaction
+                return
+            job.transaction = job.error = job.blocked_by = None
+        job.is_held_back = True
 
     async def _settle(
         self,
@@ -505,6 +519,9 @@ class Executor:
         for job in jobs:
             transaction, job.transaction = job.transaction, None
             assert transaction is not None
+            if transaction.has_lost_predecessor:
+                job.is_held_back, job.again = True, False
+                continue
             job.again = transaction.again
             job.result = transaction.result.results[0] if transaction.result else None
             job.error = None if transaction.again else transaction.error

@@ -352,6 +352,7 @@ class TwoPhaseCommit:
         committing: list[Transaction] = []
         for transaction in transactions:
             try:
+                _require_predecessor(transaction, committing)
                 self._commit_one(transaction, replica, evaluation, draft)
             except LocksHeld as held:
                 blocked[transaction] = evaluation.locks.released(held.entity)
@@ -469,6 +470,11 @@ def _is_unsettled(transaction: Transaction) -> bool:
     return bool(transaction.refused) or not (
         transaction.again or isinstance(transaction.error, Outdated)
     )
+
+
+def _require_predecessor(transaction: Transaction, committing: list[Transaction]) -> None:
+    if transaction.predecessor and [transaction.predecessor] != committing[-1:]:
+        raise Conflict("an earlier operation on this entity has not committed")
 
 
 def _require_undecided(transaction: Transaction, evaluation: Evaluation) -> None:

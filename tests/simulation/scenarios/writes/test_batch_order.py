@@ -173,6 +173,28 @@ def test_repeats_need_no_lookups_or_commits_of_their_own(monkeypatch, kind, idem
     play(1, scenario)
 
 
+@pytest.mark.parametrize("lost", [None, 5])
+def test_changes_of_an_edge_are_pipelined_in_order(monkeypatch, lost):
+    prepare, rounds, losses = TwoPhaseCommit._prepare, [], {lost}
+
+    async def lossy_prepare(coordinator, transactions, deadline):
+        await prepare(coordinator, transactions, deadline)
+        rounds.append(len(transactions))
+        if lost and losses and len(transactions) > lost:
+            transactions[losses.pop()].fail(Conflict("a lock is held"))
+
+    async def scenario(world):
+        await with_users(world)
+        monkeypatch.setattr(TwoPhaseCommit, "_prepare", lossy_prepare)
+        done = await batch(world.nodes[1], [merge_edge({"n": n}) for n in range(40)])
+        timestamps = [result.timestamp for result in done]
+        assert timestamps == sorted(set(timestamps))
+        assert await cypher(world.nodes[2], "MATCH ()-[r:KNOWS]->() RETURN r.n") == [[39]]
+        assert len(rounds) < 12 <= max(rounds)
+
+    play(1, scenario)
+
+
 @pytest.mark.parametrize("has_old_leaders", [False, True])
 def test_a_retry_executes_no_repeat_again(monkeypatch, has_old_leaders):
     execute = AtomicExecutor._execute
