@@ -44,6 +44,7 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.list_paths import ListPaths
 from cluster_core.cypher.logical.assumptions import Answer, Assumptions, Question
 from cluster_core.cypher.logical.fragments import Split, split_of
 from cluster_core.cypher.logical.node_usage import node_usage
@@ -92,7 +93,6 @@ _LIFTED_DIVISOR: Final = 10
 """A lifted literal takes so many times less time and memory than a parsed one."""
 _SPECIALIZED_MAX: Final = 24
 _ALGORITHMS: Final = ("algo.", "gds.")
-_DYNAMIC: Final = "\0dynamic"
 
 
 async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> Program:
@@ -104,7 +104,7 @@ async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> P
     if program is None:
         _require_short(text, limits)
         is_secret, literals = password_offset(text) is not None, None
-        if not is_secret and not database.endswith(_DYNAMIC):
+        if not is_secret:
             scan = partial(Literals, text, limits.cypher_tokens_max)
             literals = await _in_thread_if_long(len(text) // _LIFTED_DIVISOR, scan)
         if literals is not None and literals.shape is not None:
@@ -132,11 +132,17 @@ async def _from_template(
     return program
 
 
-async def _prepare_dynamic(text: str, limits: LimitConfig, database: str) -> Program:
+async def _prepare_dynamic(
+    text: str, limits: LimitConfig, database: str, unsorted: ListPaths
+) -> Program:
     """Prepare a statement for a procedure. Its parameters may be elements, so it is kept apart."""
-    program = await prepare(text, limits, database + _DYNAMIC)
-    if isinstance(program, _QueryProgram):
-        program.allow_element_parameters()
+    program: Program | None = _programs.find(key := (database, text, unsorted), limits)
+    if program is None:
+        _require_short(text, limits)
+        work = partial(_program, text, limits, dynamic=unsorted)
+        program = await _in_thread_if_long(len(text), work)
+        if isinstance(program, _QueryProgram) and password_offset(text) is None:
+            _programs.keep(key, program)
     return program
 
 
@@ -186,13 +192,20 @@ def review_of(program: Program) -> Review:
 
 
 def _program(
-    text: str, limits: LimitConfig, literals: Literals | None = None, kept: Collection[int] = ()
+    text: str,
+    limits: LimitConfig,
+    literals: Literals | None = None,
+    kept: Collection[int] = (),
+    *,
+    dynamic: ListPaths | None = None,
 ) -> Program:
     statement = parse(text, limits.cypher_tokens_max)
     arguments = partial(_QueryProgram, text, mode="run", limits=limits)
     program: _QueryProgram | SchemaProgram | AdministrationProgram
     if isinstance(statement.body, Query):
-        program = _QueryProgram(text, statement.body, statement.mode, limits, literals, kept)
+        program = _QueryProgram(
+            text, statement.body, statement.mode, limits, literals, kept, dynamic=dynamic
+        )
     elif isinstance(statement.body, Administration):
         program = AdministrationProgram(statement.body, statement.mode, arguments)
     else:
@@ -246,6 +259,8 @@ class _QueryProgram:
         limits: LimitConfig,
         literals: Literals | None = None,
         kept: Collection[int] = (),
+        *,
+        dynamic: ListPaths | None = None,
     ) -> None:
         self.text = text
         """The text that was parsed. In a copy it is the template's."""
@@ -261,7 +276,9 @@ class _QueryProgram:
         self.size = max(parsed + (len(text) - parsed) // _LIFTED_DIVISOR, _CHARACTERS_MIN)
         self.limits = limits
         self._mode = mode
-        self._query, self._info = bind_statement(query)
+        self._dynamic = dynamic
+        """For the statement of a procedure, the unsorted lists in its parameters."""
+        self._bind(query)
         self._runs_algorithm = any(it.name.startswith(_ALGORITHMS) for it in self._info.procedures)
         self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
@@ -283,6 +300,11 @@ class _QueryProgram:
         self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
         self.may_batch = self.in_transactions or (self.access == "write" and starts_with_only_write)
+
+    def _bind(self, query: Query) -> None:
+        self._query, self._info = bind_statement(query)
+        if self._dynamic is not None:
+            self._info.has_element_parameters, self._info.unsorted_parameters = True, self._dynamic
 
     def _rewrite(self, known: Assumptions) -> None:
         rewrite(self._query, self._info, known, sorts_pages=self.limits.row_order == "any")
@@ -311,8 +333,7 @@ class _QueryProgram:
     def _rewritten_with(self, answers: dict[Question, Answer]) -> _QueryProgram:
         assert self._syntax is not None
         variant = copy(self)
-        variant._query, variant._info = bind_statement(self._syntax)
-        variant._info.has_element_parameters = self._info.has_element_parameters
+        variant._bind(self._syntax)
         variant._rewrite(Assumptions(answers))
         return variant
 
@@ -326,9 +347,6 @@ class _QueryProgram:
     @property
     def is_current(self) -> bool:
         return all(PROCEDURES.get(it.name) is it for it in self._info.procedures)
-
-    def allow_element_parameters(self) -> None:
-        self._info.has_element_parameters = True
 
     def copy_for(self, literals: Literals) -> _QueryProgram:
         """Return the program of a text that has the key of this template."""
@@ -346,8 +364,6 @@ class _QueryProgram:
         """Return a program of the same text, in which the literals ``kept`` are not lifted."""
         if self._literals is None:
             return self
-        if self._info.has_element_parameters:
-            database += _DYNAMIC
         if variant := _programs.find(
             key := (database, self._literals.text, *self._kept, *kept), self.limits
         ):
@@ -355,8 +371,6 @@ class _QueryProgram:
         all_kept = dict.fromkeys((*self._kept, *kept))
         program = await _from_template(self._literals, self.limits, database, all_kept)
         assert isinstance(program, _QueryProgram)
-        if self._info.has_element_parameters:
-            program.allow_element_parameters()
         _programs.keep(key, program)
         return program
 
@@ -380,8 +394,7 @@ class _QueryProgram:
         if self._mode != "explain":
             self._require(parameters)
         program = self
-        may_change_parameters = self._info.has_element_parameters and self._query.writes
-        if self._folder is not None and not may_change_parameters:
+        if self._folder is not None:
             run = ExecutionContext(store, parameters, function_context, governor, self.limits)
             with closing(run):
                 program = await self.specialized(run)
@@ -553,6 +566,7 @@ class _QueryProgram:
                 rows=rows,
                 bound=result.bound,
                 plan=steps,
+                unsorted=self._info.unsorted_result,
                 size_bytes=size,
                 memory=memory,
                 has_more=has_more,

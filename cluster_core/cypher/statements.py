@@ -11,6 +11,7 @@ from cluster_core.common.resources.memory import Reservation
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
@@ -69,6 +70,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
+    unsorted: ListPaths = NO_LISTS
+    """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""
     system_updates: int = 0
     size_bytes: int = 0
     """The approximate size of ``rows`` in memory."""

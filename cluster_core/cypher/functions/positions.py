@@ -14,11 +14,13 @@ from typing import Final
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["ASCENDS", "FIRST_POSITION", "POSITION_AGGREGATES"]
+__all__ = ["FIRST_POSITION", "ITEM_POSITIONS", "POSITION_AGGREGATES"]
 
 FIRST_POSITION: Final = "first position"
-ASCENDS: Final = "ascends"
+ITEM_POSITIONS: Final = "item positions"
 _UNKNOWN: Final = -1
+_ITEMS_MAX: Final = 50_000
+"""The positions of a longer list could exceed the size limit of a value."""
 
 
 def _first_difference(left: list[Datum], right: list[Datum]) -> int | None:
@@ -48,28 +50,35 @@ class _FirstPosition(Accumulator):
         return self._first
 
 
-class _Ascends(Accumulator):
-    """True if each row is later than the one before. It gets lists that begin with a position."""
+class _ItemPositions(Accumulator):
+    """The position of each row whose value ``collect`` keeps.
 
-    __slots__ = ("_ascends", "_last")
+    It is null if the indexes of the items serve instead: the rows ascend, or are too many.
+    """
+
+    __slots__ = ("_has_ties", "_positions")
 
     def __init__(self) -> None:
-        self._ascends = True
-        self._last: list[Datum] = []
+        self._positions: list[Datum] = []
+        self._has_ties = False
 
-    def add(self, value: Datum, /, *_: Datum) -> None:
-        last, position = self._last, value[0]
-        if last and self._ascends:
-            place = _first_difference(last, position)
-            self._ascends = place is not None and place % 2 == 1 and last < position
-        self._last = position
+    def add(self, value: Datum, /, *others: Datum) -> None:
+        (position,), earlier = others, self._positions
+        if value is None or len(earlier) > _ITEMS_MAX:
+            return
+        if earlier and not self._has_ties:
+            place = _first_difference(earlier[-1], position)
+            self._has_ties = place is None or place % 2 == 0 or position < earlier[-1]
+        earlier.append(position)
 
-    def result(self) -> bool:
-        return self._ascends
+    def result(self) -> Datum:
+        return self._positions if self._has_ties and len(self._positions) <= _ITEMS_MAX else None
 
 
 POSITION_AGGREGATES: Final = {
     FIRST_POSITION: Aggregate(FIRST_POSITION, (Kind.LIST,), Kind.LIST, start=_FirstPosition),
-    ASCENDS: Aggregate(ASCENDS, (Kind.LIST,), Kind.BOOLEAN, start=_Ascends),
+    ITEM_POSITIONS: Aggregate(
+        ITEM_POSITIONS, (Kind.ANY, Kind.LIST), Kind.LIST, start=_ItemPositions
+    ),
 }
 """No statement can name them."""

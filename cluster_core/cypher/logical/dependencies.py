@@ -112,13 +112,22 @@ def _overlap(some: set[_Resource], others: set[_Resource]) -> bool:
 
 
 class Dependencies:
-    """The analysis of one statement."""
+    """The analysis of one statement.
+
+    ``for_write_order``, a value from a parameter is an element only where the statement sets it.
+    A read that is merely possible would separate writes in dynamic Cypher, and nowhere else.
+    """
 
     def __init__(
-        self, query: bound_tree.Query, info: StatementInfo, known: Assumptions | None = None
+        self,
+        query: bound_tree.Query,
+        info: StatementInfo,
+        known: Assumptions | None = None,
+        *,
+        for_write_order: bool = False,
     ) -> None:
         self._info, self._kinds, self._known = info, info.kinds, known
-        self._has_element_parameters = info.has_element_parameters
+        self._has_element_parameters = info.has_element_parameters and not for_write_order
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
         self._unwound: set[int] = set()
@@ -260,6 +269,10 @@ class Dependencies:
                             self._untyped_lists.add(slot)
                 case bound_tree.CallSubquery():
                     self._trace(operators_of(clause.query))
+                case bound_tree.Update(changes):
+                    for change in changes:
+                        if isinstance(change.subject, Slot):
+                            self._is_data[change.subject.index] = False
 
     def _assign(self, slot: int, value: Expression) -> None:
         """A column of a ``UNION`` is assigned in each branch."""
@@ -376,17 +389,17 @@ class Dependencies:
                 found.writes = {("label", None)} if dynamic else {("label", it) for it in labels}
             case SetProperty(subject, key, value):
                 found = self._of_values([subject, key, value])
-                found.writes = self._properties(subject, _name_in(key))
+                found.writes = self._of_element(subject, _name_in(key))
                 found.sets_untyped = (
                     isinstance(subject, Slot) and subject.index in self._untyped_items
                 )
             case SetProperties(subject, tree.MapOf(keys) as value, replace=False):
                 found = self._of_values([subject, value])
-                found.writes = {it for key in keys for it in self._properties(subject, key)}
+                found.writes = set().union(*(self._of_element(subject, key) for key in keys))
             case SetProperties(subject, value):
                 found = self._of_values([subject, value])
                 found.reads |= self._properties(value, None)
-                found.writes = self._properties(subject, None)
+                found.writes = self._of_element(subject, None)
         return found
 
     def _of_values(self, values: Iterable[Expression | None]) -> Footprint:
@@ -452,8 +465,9 @@ class Dependencies:
         return set()
 
     def _properties(self, subject: Expression, name: str | None) -> set[_Resource]:
-        if not self._has_elements(subject):
-            return set()
+        return self._of_element(subject, name) if self._has_elements(subject) else set()
+
+    def _of_element(self, subject: Expression, name: str | None) -> set[_Resource]:
         known = self._kinds[subject.index] if isinstance(subject, Slot) else Kind.ANY
         found: set[_Resource] = set()
         if known is not Kind.RELATIONSHIP:

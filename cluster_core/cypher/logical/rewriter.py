@@ -24,6 +24,7 @@ from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator
 from cluster_core.cypher.logical.paging import stabilize_pages
 from cluster_core.cypher.logical.row_positions import add_row_positions
 from cluster_core.cypher.logical.rules import RULES
+from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
 
 __all__ = ["rewrite"]
 
@@ -35,12 +36,17 @@ def rewrite(
     if sorts_pages:
         stabilize_pages(query, info)
     follows_write = query.writes and len(query.branches) > 1
-    context = Context(info, query, demand_at_end(query), known, follows_write)
+    may_change_parameters = info.has_element_parameters and query.writes  # but not their types
+    assumed = Assumptions() if may_change_parameters else known
+    context = Context(info, query, demand_at_end(query), assumed, follows_write)
     if info.has_guards:
         _apply(_isolate_guards, context)
     for rule in RULES.values():
         _apply(rule, context)
-    add_row_positions(query, info, known)
+    if query.writes or info.has_element_parameters:
+        unsorted = UnsortedLists(query, info.unsorted_parameters)
+        info.unsorted_result = unsorted.result
+        add_row_positions(query, info, known, unsorted)
     _count_uses(query, info)
 
 

@@ -7,6 +7,7 @@ CIDs, and must not decide what is stored. So rows carry a position (``functions/
 Clause                      The position of its rows
 ==========================  ================================================================
 ``UNWIND``, ``LOAD CSV``    The input row's, and then the index of the item
+A procedure                 The input row's, and then the rank of the record
 A variable-length link      The input row's, and then the length among the paths from one node
 ``ORDER BY``                The rank of the keys; among ties, the earlier position
 ``DISTINCT``, aggregation   That of the group's first row
@@ -15,37 +16,40 @@ A variable-length link      The input row's, and then the length among the paths
 Any other                   The input row's, so the matches of one row are tied
 ==========================  ================================================================
 
-A list that was gathered from tied rows has an arbitrary order, and its items are tied too.
+A list that was collected without a sort adds no order. Its items get back the positions of their
+rows, or else are tied if those were (``unsorted_lists.py``).
 A statement without a write group (``write_order.py``) stays as it is.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial, reduce
-from itertools import takewhile
+from itertools import groupby, islice, zip_longest
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (
     CallProcedure,
     CallSubquery,
     Clause,
+    Graph,
     GroupMember,
     Link,
     LoadCsv,
     Match,
-    Nested,
     Projection,
     Query,
     Unwind,
 )
+from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
-from cluster_core.cypher.functions.positions import ASCENDS, FIRST_POSITION
-from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.functions.positions import FIRST_POSITION, ITEM_POSITIONS
+from cluster_core.cypher.logical.analysis import children, is_volatile, operators_of
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
 from cluster_core.cypher.logical.walks import walks_of
 from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.parser import expressions as tree
@@ -55,16 +59,16 @@ from cluster_core.cypher.values import Kind
 __all__ = ["add_row_positions"]
 
 _LATEST: Final = 2**62
-_NEVER: Final = -1
-
-_Conditions = frozenset[int]
-"""The slots that are all true if the order of a list is defined. ``_NEVER`` stands for false."""
 
 
-def add_row_positions(query: Query, info: StatementInfo, known: Assumptions) -> None:
+def add_row_positions(
+    query: Query, info: StatementInfo, known: Assumptions, unsorted: UnsortedLists
+) -> None:
     """Rewrite a statement and its subqueries in place."""
     if query.writes and info.writes > 1:
-        _Tracer(info, Dependencies(query, info, known)).trace_query(query, is_consumed=False)
+        dependencies = Dependencies(query, info, known, for_write_order=True)
+        tracer = _Tracer(info, dependencies, unsorted, _unwound(operators_of(query), set()))
+        tracer.trace_query(query, is_consumed=False)
 
 
 @dataclass
@@ -73,30 +77,30 @@ class _Tracer:
 
     info: StatementInfo
     dependencies: Dependencies
-    lists: dict[int, _Conditions] = field(default_factory=dict)
-    """The conditions of the lists that each slot is or contains."""
-    items: dict[int, _Conditions] = field(default_factory=dict)
-    """For a slot that is a gathered list, those of its items alone."""
+    unsorted: UnsortedLists
+    unwound: set[int]
+    item_positions: dict[int, Slot] = field(default_factory=dict)
+    """For a list that is collected and ``unwound``, the positions of the rows of its items."""
     ids: set[int] = field(default_factory=set)
-    """The slots whose values are computed from CIDs, or at random."""
+    """The slots that hold the id of an element."""
     clauses: list[Clause] = field(default_factory=list)
     position: Slot | None = None
     """None while all rows are tied."""
+    is_sorted: bool = False
+    """No pattern has followed the latest sort."""
 
     def trace_query(self, query: Query, *, is_consumed: bool) -> Slot | None:
         """Rewrite a query. If its order ``is_consumed``, return each row's branch and position."""
+        start = partial(replace, self, position=None, is_sorted=False)
         tracers = [
-            _Tracer(self.info, self.dependencies, dict(self.lists), dict(self.items), self.ids)
-            for _ in query.branches
+            start(clauses=[], item_positions={**self.item_positions}) for _ in query.branches
         ]
         for tracer, branch in zip(tracers, query.branches, strict=True):
             tracer.trace_branch(branch, is_consumed=is_consumed)
             branch[:] = tracer.clauses
-            for slot in query.columns.values():
-                if conditions := tracer.lists.get(slot):
-                    self.lists[slot] = conditions if len(tracers) == 1 else frozenset([_NEVER])
-                if len(tracers) == 1 and slot in tracer.items:
-                    self.items[slot] = tracer.items[slot]
+        if len(tracers) == 1 and query.columns:
+            self.item_positions |= tracers[0].item_positions
+            self.is_sorted = tracers[0].is_sorted
         if not is_consumed or (len(tracers) == 1 and tracers[0].position is None):
             return None
         slot = self.info.slot(Kind.LIST)
@@ -108,12 +112,12 @@ class _Tracer:
         groups = list(write_groups(clauses, self.dependencies))
         unseen = {id(clause) for group in groups for clause in group}
         positions: dict[int, Slot] = {}
-        for clause in clauses:
+        for clause, following in zip_longest(clauses, clauses[1:]):
             if id(clause) in unseen and self.position is not None:
                 positions[id(clause)] = self.position
             unseen.discard(id(clause))
             if is_consumed or unseen:
-                self._trace(clause, follows_write=bool(positions))
+                self._trace(clause, following, follows_write=bool(positions))
                 continue
             self.clauses.append(clause)
             if isinstance(clause, CallSubquery):
@@ -124,23 +128,23 @@ class _Tracer:
             for member in members if len(members) > 1 else ():
                 member.group = GroupMember(key, positions[id(member)], member is members[0])
 
-    def _trace(self, clause: Clause, *, follows_write: bool) -> None:
+    def _trace(self, clause: Clause, following: Clause | None, *, follows_write: bool) -> None:
         match clause:
             case Projection():
                 self._projection(clause, follows_write=follows_write)
-            case Unwind(source, slot):
-                conditions = self._conditions([source])
-                self._sequence(clause, conditions)
-                self.lists[slot] = self._of_items(source)
-                self._note_ids(slot, source)
+            case Unwind(Slot(source)) if source in self.item_positions:
+                self._restore(clause, self.item_positions[source])
+            case Unwind(source) if source not in self.unsorted:
+                self._sequence(clause)
             case Match(graph):
                 self.clauses.append(clause)
-                for start, link in walks_of(graph):
+                self.is_sorted = False
+                for start, link in () if _merges_paths(following, graph) else walks_of(graph):
                     self._move_to(_joined(self.position, _list(Slot(start), self._length(link))))
             case LoadCsv():
-                self._sequence(clause, frozenset())
-            case CallProcedure(procedure) if procedure.reads_files:
-                self._sequence(clause, frozenset())
+                self._sequence(clause)
+            case CallProcedure(procedure) if procedure.orders_records:
+                self._procedure(clause)
             case CallSubquery(query) if query.columns and not clause.is_inline:
                 inner = self._subquery(clause, is_consumed=True)
                 sequence = Constant(0) if inner is None else self._input_number()
@@ -152,26 +156,36 @@ class _Tracer:
                 self.clauses.append(clause)
                 if isinstance(clause, CallSubquery):
                     self._subquery(clause, is_consumed=False)
-                elif isinstance(clause, CallProcedure):
-                    gathered = (it for it, _ in clause.yields if self.info.kinds[it] is Kind.LIST)
-                    self.lists.update(dict.fromkeys(gathered, frozenset([_NEVER])))
 
     def _subquery(self, call: CallSubquery, *, is_consumed: bool) -> Slot | None:
         if is_consumed or call.query.writes:
             return self.trace_query(call.query, is_consumed=is_consumed)
         return None
 
-    def _sequence(self, clause: Clause, conditions: _Conditions) -> None:
+    def _sequence(self, clause: Clause, peers: Iterable[Expression] = ()) -> None:
         """Add a clause that yields a sequence of rows for each input row."""
-        if _NEVER in conditions:
-            self.clauses.append(clause)
-            return
         sequence = self._input_number()
         self.clauses.append(clause)
-        index: Expression = self._number()
-        for slot in sorted(conditions):
-            index = tree.Case(None, [tree.Unary("NOT", Slot(slot))], [Constant(0)], index)
-        self._move_to(_joined(self.position, _list(sequence, index)))
+        self._move_to(_joined(self.position, _list(sequence, self._number(peers))))
+
+    def _procedure(self, call: CallProcedure) -> None:
+        peers = []
+        if (output := call.procedure.ranked_by) is not None:
+            peers.append(rank := Slot(self.info.slot()))
+            call.yields.append((rank.index, output))
+            self.is_sorted = output < len(call.procedure.gives)
+        self._sequence(call, peers)
+
+    def _restore(self, unwind: Unwind, positions: Slot) -> None:
+        """Unwind a collected list together with the positions of its items."""
+        sequence, index = self._input_number(), Slot(self.info.slot(Kind.INTEGER))
+        size = Call("coalesce", [Call("size", [unwind.source]), Constant(0)])
+        self.clauses += (
+            Unwind(Call("range", [Constant(0), Binary("-", size, Constant(1))]), index.index),
+            Projection([(unwind.slot, tree.Subscript(unwind.source, index))]),
+        )
+        within = Call("coalesce", [tree.Subscript(positions, index), _list(0, index)])
+        self._move_to(_joined(self.position, _list(sequence, 0), within))
 
     def _projection(self, projection: Projection, *, follows_write: bool) -> None:
         self._assign(projection.computed)
@@ -191,85 +205,54 @@ class _Tracer:
             self._move_to(tree.Case(None, [is_last], [latest], self.position))
 
     def _group(self, projection: Projection) -> None:
-        """Carry the position and the conditions through a grouping, as further aggregates."""
+        """Carry the positions through a grouping, as further aggregates."""
         position, calls = self.position, list(projection.aggregates)
         if not calls and (position is None or projection.has_window):
             return  # DISTINCT passes on whole rows, and can end early
 
-        def aggregated(call: Call, gives: Kind) -> int:
-            projection.aggregates.append((slot := self.info.slot(gives), call))
-            return slot
+        def aggregated(name: str, *arguments: Expression, distinct: bool = False) -> Slot:
+            slot = self.info.slot(Kind.LIST)
+            projection.aggregates.append((slot, Call(name, list(arguments), distinct)))
+            return Slot(slot)
 
-        def carried(conditions: _Conditions) -> _Conditions:
-            if _NEVER in conditions:
-                return frozenset([_NEVER])
-            minima = (Call("min", [Slot(slot)]) for slot in sorted(conditions))
-            return frozenset(aggregated(call, Kind.BOOLEAN) for call in minima)
-
+        lists = self.item_positions
+        self.item_positions = {
+            slot: aggregated("min", lists[slot]) for slot, _ in projection.values if slot in lists
+        }
         for slot, call in calls:
-            self.lists[slot] = carried(self._conditions(call.arguments))
-            self._note_ids(slot, call)
-            if kind(call, self.info) is Kind.LIST:
-                self.items[slot], ascends = self.lists[slot], _NEVER
-                if position is not None:
-                    row = _list(position, *(call.arguments if call.distinct else ()))
-                    ascends = aggregated(Call(ASCENDS, [row], call.distinct), Kind.BOOLEAN)
-                self.lists[slot] |= {ascends}
-        for slot, _ in projection.values:
-            for conditions in (self.lists, self.items):
-                if slot in conditions:
-                    conditions[slot] = carried(conditions[slot])
+            is_needed = call.name == "collect" and slot in self.unwound and not self.is_sorted
+            if is_needed and position is not None and not is_volatile(call):
+                self.item_positions[slot] = aggregated(
+                    ITEM_POSITIONS, *call.arguments, position, distinct=call.distinct
+                )
         self.position = None
         if position is not None and projection.values:
-            self.position = Slot(aggregated(Call(FIRST_POSITION, [position]), Kind.LIST))
+            self.position = aggregated(FIRST_POSITION, position)
 
     def _sort(self, keys: list[Expression]) -> None:
-        defined = list(takewhile(self._is_defined_key, keys))
-        among_ties = self.position if len(defined) == len(keys) else None
-        self.position = None
-        if defined:
-            self._move_to(_joined(_list(0, self._number(defined)), among_ties))
+        """Ids give no order, but the rows that have the same id form a sequence."""
+        ranks: list[Expression | int] = [0, 0] if self._is_id(keys[0]) else [0]
+        prefix: list[Expression] = []
+        for _, run in groupby(keys, self._is_id):
+            prefix += run
+            ranks.append(self._number(prefix))
+        self._move_to(_joined(_list(*ranks, *[0] * (len(ranks) % 2)), self.position))
+        self.is_sorted = True
 
-    def _is_defined_key(self, key: Expression) -> bool:
-        is_element = kind(key, self.info) in Kind.ELEMENT | Kind.PATH
-        return not (is_element or self._has_ids(key))
-
-    # Values
+    def _is_id(self, value: Expression) -> bool:
+        match value:
+            case Call("id" | "elementid"):
+                return True
+            case Slot(slot) if slot in self.ids:
+                return True
+        return kind(value, self.info) in Kind.ELEMENT | Kind.PATH
 
     def _assign(self, values: Iterable[tuple[int, Expression]]) -> None:
         for slot, value in values:
-            self.lists[slot], self.items[slot] = self._conditions([value]), self._of_items(value)
-            self._note_ids(slot, value)
-
-    def _note_ids(self, slot: int, value: Expression) -> None:
-        if self._has_ids(value):
-            self.ids.add(slot)
-
-    def _has_ids(self, value: Expression) -> bool:
-        return is_volatile(value) or any(
-            (isinstance(part, Call) and part.name in ("id", "elementid"))
-            or (isinstance(part, Slot) and part.index in self.ids)
-            for part in value.walk()
-        )
-
-    def _of_items(self, value: Expression) -> _Conditions:
-        if isinstance(value, Slot) and value.index in self.items:
-            return self.items[value.index]
-        return self._conditions(value.parts() if isinstance(value, Nested) else [value])
-
-    def _conditions(self, values: Iterable[Expression]) -> _Conditions:
-        found: set[int] = set()
-        for value in values:
-            match value:
-                case Slot(slot):
-                    found |= self.lists.get(slot, frozenset())
-                case Call(name) if "coll.sort" in name:
-                    pass
-                case Nested("COLLECT" | "FIRST", query) if _may_have_ties(query):
-                    found.add(_NEVER)
-                case _:
-                    found |= self._conditions(value.parts())
-        return frozenset(found)
+            if self._is_id(value):
+                self.ids.add(slot)
+            if isinstance(value, Slot) and value.index in self.item_positions:
+                self.item_positions[slot] = self.item_positions[value.index]
 
     # New operators
 
@@ -291,15 +274,24 @@ class _Tracer:
         self.clauses.append(Projection([(self.position.index, position)]))
 
 
-def _may_have_ties(query: Query) -> bool:
-    """Return True if a subquery searches the graph, and does not sort afterwards."""
-    for branch in query.branches:
-        for clause in reversed(branch):
-            if isinstance(clause, Projection) and clause.order:
-                break
-            if isinstance(clause, Match | CallProcedure | CallSubquery):
-                return True
-    return False
+def _unwound(clauses: list[Clause], found: set[int]) -> set[int]:
+    """Add to ``found`` the slots whose lists an ``UNWIND`` gets unchanged, and return it."""
+    for clause in reversed(clauses):
+        sources = [clause.source] if isinstance(clause, Unwind) else []
+        if isinstance(clause, Projection):
+            sources = [value for slot, value in clause.values + clause.results if slot in found]
+        found.update(source.index for source in sources if isinstance(source, Slot))
+        _unwound(children(clause), found)
+    return found
+
+
+def _merges_paths(clause: Clause | None, graph: Graph) -> bool:
+    """Return True if a clause makes one row of all paths from a node, and keeps no list of them."""
+    if not (isinstance(clause, Projection) and clause.is_grouping):
+        return False
+    others = graph.declares.difference(start for start, _ in islice(walks_of(graph), 1))
+    collects = any(call.name == "collect" for _, call in clause.aggregates)
+    return not collects and not any(slots_of(key) & others for _, key in clause.values)
 
 
 def _list(*items: Expression | int) -> ListOf:

@@ -14,7 +14,7 @@ from cluster_core.cypher.binder.bound_tree import Graph, Link
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.parser.expressions import Binary, Expression, HasLabels
 
-__all__ = ["after_start", "walks_of"]
+__all__ = ["after_start", "has_anchored_walk", "walks_of"]
 
 
 def walks_of(graph: Graph) -> Iterator[tuple[int, Link]]:
@@ -30,6 +30,12 @@ def walks_of(graph: Graph) -> Iterator[tuple[int, Link]]:
             yield link.left if link.left in reached else link.right, link
         pending.remove(link)
         reached |= {link.left, link.right}
+
+
+def has_anchored_walk(graph: Graph) -> bool:
+    """Return True if the graph has a walk, and a node that is bound or has a key."""
+    is_anchored = (any(_specificity(graph, node)[:2]) for node in graph.nodes)
+    return any(link.length is not None for link in graph.links) and any(is_anchored)
 
 
 def after_start(graph: Graph) -> Graph | None:

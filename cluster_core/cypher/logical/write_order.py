@@ -40,6 +40,7 @@ from cluster_core.cypher.binder.bound_tree import (
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
 from cluster_core.cypher.logical.walks import after_start
+from cluster_core.cypher.parser.expressions import Slot
 
 __all__ = ["write_groups"]
 
@@ -52,8 +53,22 @@ def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Itera
     for begin, end in pairwise(_barriers(clauses, footprints, dependencies)):
         segment = footprints[begin:end]
         overlaps = zip(_overwriting(segment), list(_overwriting(segment[::-1]))[::-1], strict=True)
-        if group := list(compress(clauses[begin:end], map(any, overlaps))):
-            yield group
+        places = list(compress(range(begin, end), map(any, overlaps)))
+        if places and not _has_one_row_per_element(
+            *clauses[max(places[0] - 1, 0) : places[-1] + 1]
+        ):
+            yield [clauses[place] for place in places]
+
+
+def _has_one_row_per_element(first: Clause, *rest: Clause) -> bool:
+    """Recognize a grouping by one element, after which the clauses only update that element."""
+    if not (isinstance(first, Projection) and first.is_grouping and len(first.values) == 1):
+        return False
+    key = Slot(first.values[0][0])
+    return all(
+        isinstance(clause, Update) and all(change.subject == key for change in clause.changes)
+        for clause in rest
+    )
 
 
 def _barriers(

@@ -110,6 +110,7 @@ def _queries(of: Of, noun: str, kind: Kind) -> Iterator[Procedure]:
         gives,
         partial(_nearest, of),
         f"Returns the {noun}s of a vector index that are nearest to a vector, best first.",
+        ranked_by=1,
     )
     yield built_in(
         f"db.index.fulltext.query{noun.title()}s",
@@ -119,6 +120,7 @@ def _queries(of: Of, noun: str, kind: Kind) -> Iterator[Procedure]:
         f"Returns the {noun}s of a full-text index that match a query, best first. "
         "The options are skip, limit and analyzer.",
         {},
+        ranked_by=1,
     )
 
 
@@ -129,6 +131,7 @@ def _search_procedure(of: Of, kind: Kind) -> Procedure:
         {"element": kind, "score": Kind.FLOAT},
         partial(_search, of),
         "Returns the nearest elements that satisfy every [property, operator, value], best first.",
+        ranked_by=1,
         privilege="match",
     )
 

@@ -13,6 +13,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext, Signature
 from cluster_core.cypher.functions.signatures import Meter, defaults_of, literals
 from cluster_core.cypher.functions.special_forms import SpecialForm
+from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
@@ -103,8 +104,8 @@ class Invocation(Protocol):
         """Return this call as the work of a batch sees it, with that batch's ``store``."""
         ...
 
-    async def prepare(self, text: str) -> Program:
-        """Prepare dynamic Cypher, whose parameters may contain elements.
+    async def prepare(self, text: str, unsorted: ListPaths = NO_LISTS) -> Program:
+        """Prepare dynamic Cypher, whose parameters may contain elements and ``unsorted`` lists.
 
         Raises CypherError if it needs more access than the procedure has declared.
         """
@@ -163,6 +164,15 @@ class Procedure:
     """Only an admin may call it."""
     brief: Sequence[str] = ()
     """For a ``SHOW`` command, its columns without ``YIELD``. The default is all."""
+    ranked_by: int | None = None
+    """The field that is equal in tied records, for the write order. It may follow the outputs."""
+    unsorted_parameters: ListPaths = NO_LISTS
+    """In the copy for one clause, the unsorted lists in the argument ``params``."""
+
+    @property
+    def orders_records(self) -> bool:
+        """Its later record wins a write. A scan of the graph has the order of CIDs instead."""
+        return bool(self.gives) and not self.scans_graph
 
     @property
     def privileges(self) -> set[str]:

@@ -6,6 +6,7 @@ An inner statement runs on the caller's store, and so in its transaction, read s
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
@@ -120,11 +121,14 @@ def _tokens(call: Invocation, text: str) -> list[Token]:
 
 
 async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
+    """Yield each row with its rank. Unsorted matches all have the same."""
+    numbers = itertools.count()
     async with aclosing(
         results(call, _with_variables(call, text, parameters), parameters)
     ) as parts:
         async for part in parts:
-            yield [[dict(zip(part.columns, row, strict=True))] for row in part.rows]
+            maps = (dict(zip(part.columns, row, strict=True)) for row in part.rows)
+            yield [[value, 0 if () in part.unsorted else next(numbers)] for value in maps]
 
 
 async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params: Datum) -> Pages:
@@ -136,7 +140,7 @@ async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params:
             raise type_error("`conditionals` must have a boolean and a string in turn")
     pairs = zip(conditions, texts, strict=True)
     if not (chosen := next((text for condition, text in pairs if condition), otherwise)):
-        yield [[{}]]
+        yield [[{}, 0]]
         return
     async with aclosing(_run(call, chosen, params)) as pages:
         async for page in pages:
@@ -197,11 +201,12 @@ _STATEMENT: Final = {"statement": _S, "params": _M}
 _BRANCH: Final = {"elseQuery": _S, "params": _M}
 _VALUE: Final = {"value": _M}
 _dynamic: Final = partial(built_in, is_guard=True)  # the inner statement may have a guard
+_ranked: Final = partial(_dynamic, ranked_by=1)
 
 TABLE: Final = (
-    _dynamic("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
+    _ranked("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
     *(
-        _dynamic(f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True)
+        _ranked(f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True)
         for name in ("doIt", "runWrite")
     ),
     *(
@@ -217,7 +222,7 @@ TABLE: Final = (
         for name, writes in (("runMany", True), ("runManyReadOnly", False))
     ),
     *(
-        _dynamic(
+        _ranked(
             f"apoc.{'do.' * writes}{name}",
             {**takes, **_BRANCH},
             _VALUE,

@@ -17,6 +17,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.list_paths import ITEM, of_container, of_entry
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
 from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, binding, inside, prefixed
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
@@ -54,12 +55,14 @@ def _positive(config: Datum, name: str, default: int) -> int:
     return value
 
 
-async def _action_of(call: Invocation, text: str, columns: list[str], config: Datum) -> _Action:
+async def _action_of(call: Invocation, text: str, rows: Table, config: Datum) -> _Action:
     """Prepare the action, with a prefix that makes the query's columns its variables.
 
     It gets no prefix if it reads the rows itself: with ``$column AS``, or from ``$_batch``.
     A parameter that names a column and no entry of ``params`` has each row's value.
     """
+    unsorted = of_container("_batch", rows.unsorted) | of_entry(ITEM, rows.unsorted)
+    columns, prepare = rows.columns, partial(call.prepare, unsorted=unsorted)
     default = "BATCH" if flag_option(config, "iterateList", True) else "SINGLE"
     mode = option(config, "batchMode", Kind.STRING, default).upper()
     if mode not in ("BATCH", "SINGLE", "BATCH_SINGLE"):
@@ -72,9 +75,9 @@ async def _action_of(call: Invocation, text: str, columns: list[str], config: Da
         b.text for a, b in pairwise(tokens) if a.key in ("UNWIND", "IN") and b.key == PARAMETER
     }
     if not aliased.isdisjoint(columns):
-        return _Action(await call.prepare(text), per_row=True)
+        return _Action(await prepare(text), per_row=True)
     if mode == "BATCH_SINGLE" or (mode == "BATCH" and "_batch" in aliased | iterated):
-        return _Action(await call.prepare(text), per_row=False)
+        return _Action(await prepare(text), per_row=False)
     given = () if mode == "SINGLE" else option(config, "params", Kind.MAP, {})
     from_rows = used.intersection(columns).difference(given)
     per_row = mode == "SINGLE" or bool(from_rows)
@@ -85,12 +88,12 @@ async def _action_of(call: Invocation, text: str, columns: list[str], config: Da
     else:
         prefix = "UNWIND $_batch AS _batch " + binding("_batch.", columns)
     try:
-        return _Action(await call.prepare(prefixed(prefix, text)), per_row)
+        return _Action(await prepare(prefixed(prefix, text)), per_row)
     except CypherError:
         # An action that takes its input from parameters may declare a column's name itself.
         if from_rows or "_batch" in used:
             with suppress(CypherError):
-                return _Action(await call.prepare(text), per_row)
+                return _Action(await prepare(text), per_row)
         raise
 
 
@@ -123,7 +126,7 @@ class _Iteration:
             if not table.columns:
                 raise argument_error("cypherIterate must return at least one column")
             with inside("cypherAction"):
-                action = await _action_of(call, action_text, list(table.columns), self._config)
+                action = await _action_of(call, action_text, table, self._config)
             async with aclosing(self._batches(table)) as batches:
                 async for batch in batches:
                     self._window.append((batch, self._start(action, batch, 0)))

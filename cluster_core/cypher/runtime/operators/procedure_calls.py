@@ -13,6 +13,7 @@ from cluster_core.columns.shard import Traffic
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
+from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
@@ -107,9 +108,10 @@ class ProcedureInvocation:
         invocation.store = store
         return invocation
 
-    async def prepare(self, text: str) -> Program:
+    async def prepare(self, text: str, unsorted: ListPaths = NO_LISTS) -> Program:
         assert self._run.prepare is not None
-        program = await self._run.prepare(text, self.limits, self.functions.database)
+        unsorted |= self._procedure.unsorted_parameters
+        program = await self._run.prepare(text, self.limits, self.functions.database, unsorted)
         subject = f"a statement in {self._procedure.name}()"
         if not self._procedure.writes and (program.access != "read" or program.reads_files):
             raise argument_error(f"{subject} cannot write, or read files")
@@ -143,7 +145,9 @@ class ProcedureCall(Stage):
 
     def __post_init__(self) -> None:
         outputs = list(self.procedure.gives)
-        self._yielded = frozenset(outputs[index] for _, index in self.yields)
+        self._yielded = frozenset(
+            outputs[index] for _, index in self.yields if index < len(outputs)
+        )
 
     async def feed(self, rows: Rows) -> Batches:
         await self._prefetch(rows)

@@ -1,4 +1,4 @@
-"""Only the text orders the rows of a write group, so CIDs never decide what it stores."""
+"""Lists, sorts, walks and procedures order the rows of a write group; unsorted matches tie."""
 
 from __future__ import annotations
 
@@ -9,6 +9,11 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
+from cluster_core.cypher.binder.queries import bind_statement
+from cluster_core.cypher.functions import positions
+from cluster_core.cypher.logical.assumptions import Assumptions
+from cluster_core.cypher.logical.rewriter import rewrite
+from cluster_core.cypher.parser.parser import parse
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed
@@ -24,6 +29,8 @@ HOP = "MATCH (p:N)-[:T]->(c)"
 LOOKUP = "MATCH (p:N {i: i})-[:T]->(c)"
 LISTED = f"UNWIND range(1, 99) AS i {LOOKUP}"
 AGAIN = "WITH collect(p) AS parents UNWIND parents AS p MATCH (p)-[:T]->(c)"
+YIELDED = "YIELD value WITH value.p AS p, value.c AS c"
+MARK = "SET p.v = 1 SET c.v = 2"
 
 TIED = [
     HOP,
@@ -36,9 +43,14 @@ TIED = [
     f"{HOP} UNWIND [1, 2] AS copy WITH p, c, count(*) AS copies",
     f"MATCH (n:N) UNWIND [n.i, n.i + 1] AS i WITH DISTINCT i {LOOKUP}",
     f"{HOP} {AGAIN}",
-    f"{HOP} WITH * ORDER BY p.odd {AGAIN}",
+    f"UNWIND [1, 2] AS copy {HOP} {AGAIN}",
+    f"MATCH (p:N)-[:T*]->() {AGAIN}",
     f"UNWIND [1] AS once {HOP} {AGAIN}",
-    f"{HOP} WITH collect(p.i) AS ids UNWIND range(1, size(ids)) AS k WITH ids[k - 1] AS i {LOOKUP}",
+    f"{HOP} WITH collect(p.i) AS ids UNWIND [k IN ids[..99] WHERE k > 0 | k + 0] AS i {LOOKUP}",
+    f"{HOP} WITH collect(p.i) AS ids UNWIND CASE ids WHEN [] THEN [0] ELSE ids END AS i {LOOKUP}",
+    f"{HOP} WITH [{{ids: collect(p.i)}}] AS maps UNWIND maps AS map UNWIND map.ids AS i {LOOKUP}",
+    f"CALL apoc.cypher.run('{HOP} RETURN p, c', {{}}) {YIELDED}",
+    f"CALL apoc.cypher.run('{HOP} RETURN p, c', {{}}) {YIELDED} {AGAIN}",
     f"UNWIND COLLECT {{ MATCH (n:N) RETURN n.i }} AS i {LOOKUP}",
     f"CALL () {{ {HOP} RETURN p, c ORDER BY p.same }}",
     f"CALL () {{ MATCH (n:N) RETURN collect(n.i) AS ids }} UNWIND ids AS i {LOOKUP}",
@@ -48,6 +60,22 @@ TIED = [
 ]
 ORDERED = [
     LISTED,
+    f"{LISTED} MATCH (n:N) WHERE n.i < 3 {AGAIN}",
+    f"UNWIND range(-3, 99) AS i OPTIONAL {LOOKUP} {AGAIN}",
+    f"{HOP} MATCH (n:N) WHERE n.i < 3 WITH * ORDER BY p.i {AGAIN}",
+    f"{HOP} MATCH (n:N) WHERE n.i < 3 WITH * ORDER BY n, p.i, id(p)",
+    f"{LISTED} MATCH (n:N) WHERE n.i < 3 WITH * ORDER BY elementId(n)",
+    f"{HOP} WITH p, c, p {{.i, id: elementId(p), key: randomUUID()}} AS map ORDER BY map.i",
+    f"{HOP} WITH collect(p.i) AS known UNWIND [k IN range(1, 99) WHERE k IN known] AS i {LOOKUP}",
+    f"{HOP} WITH {{all: collect(p), ids: range(1, 99)}} AS map UNWIND map.ids AS i {LOOKUP}",
+    f"UNWIND COLLECT {{ {LISTED} RETURN i }} AS i {LOOKUP}",
+    f"UNWIND [(:N {{i: 1}})-[*0..]->(n) | n.i] AS i {LOOKUP}",
+    f"CALL () {{ {LISTED} RETURN collect(i) AS ids }} UNWIND ids AS i {LOOKUP}",
+    f"{LISTED} WITH collect(i) AS ids CALL (ids) {{ UNWIND ids AS i RETURN i }} {LOOKUP}",
+    f"CALL apoc.cypher.run('{HOP} RETURN p, c ORDER BY p.i', {{}}) {YIELDED}",
+    f"CALL apoc.when(true, '{LISTED} RETURN p, c') {YIELDED} {AGAIN}",
+    """MATCH (n:N {i: 1}) CALL apoc.path.subgraphNodes(n, {}) YIELD node AS p
+        MATCH (p)-[:T]->(c)""",
     f"{HOP} WITH * ORDER BY p.i",
     f"{HOP} WITH * ORDER BY p.same, p.i, p",
     f"{LISTED} WITH * ORDER BY p.same",
@@ -131,6 +159,85 @@ async def test_among_tied_rows_the_later_clause_wins(node, rows):
 async def test_among_ordered_rows_the_later_row_wins(node, rows):
     await run_on_new_chain(node, f"{rows} SET p.v = 1 SET c.v = 2", 12)
     assert await value_of(node, VALUES) == [1] * 11 + [2]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "CALL apoc.periodic.iterate('@ RETURN p, c', '#', {})",
+        "CALL apoc.periodic.iterate('@ RETURN collect([p, c]) AS pairs', '& #', {})",
+        "@ WITH collect([p, c]) AS l CALL apoc.cypher.doIt('& #', {pairs: l}) YIELD value FINISH",
+        """@ WITH collect({p: p, c: c}) AS rows CALL apoc.do.when(true,
+            'UNWIND $rows AS row SET (row.p).v = 1 SET (row.c).v = 2', '', {rows: rows})
+            YIELD value FINISH""",
+        "CALL apoc.cypher.doIt('@ SET p.v = 1 SET c += $map', {map: {v: 2}})",
+    ],
+)
+async def test_dynamic_cypher_has_the_order_of_its_input(node, statement):
+    pairs = "UNWIND pairs AS pair WITH pair[0] AS p, pair[1] AS c"
+    statement = statement.replace("&", pairs).replace("#", MARK)
+    for rows, inner in ((HOP, 2), (f"{HOP} WITH * ORDER BY p.i", 1)):
+        await run_on_new_chain(node, statement.replace("@", rows), 12)
+        assert await value_of(node, VALUES) == [1] + [inner] * 10 + [2]
+
+
+async def test_a_computed_key_of_a_map_separates_the_writes_of_dynamic_cypher_too(node):
+    inner = f"{LISTED} SET p.v = 1 SET c.v = $map[$key]"
+    statement = f"CALL apoc.cypher.doIt('{inner}', {{map: {{k: 2}}, key: 'k'}})"
+    await run_on_new_chain(node, statement, 4)
+    assert await value_of(node, VALUES) == [1, 2, 2, 2]
+
+
+@pytest.mark.parametrize("sort", ["", "ORDER BY n.odd", "ORDER BY n.odd, elementId(n)"])
+@pytest.mark.parametrize(
+    "pairs",
+    [
+        "UNWIND range(1, size(nodes) - 1) AS k WITH nodes[k - 1] AS p, nodes[k] AS c",
+        "UNWIND apoc.coll.pairsMin(nodes) AS pair WITH pair[0] AS p, pair[1] AS c",
+    ],
+)
+async def test_the_neighbours_in_any_list_have_one_last(node, sort, pairs):
+    statement = f"MATCH (n:N) WITH n {sort} WITH collect(n) AS nodes {pairs} {MARK}"
+    await run_on_new_chain(node, statement, 8)
+    assert sorted(await value_of(node, VALUES)) == [1] * 7 + [2]
+
+
+async def test_a_list_with_too_many_positions_keeps_its_own_order(node, monkeypatch):
+    monkeypatch.setattr(positions, "_ITEMS_MAX", 3)
+    await run_on_new_chain(node, f"{LISTED} MATCH (n:N) WHERE n.i < 3 {AGAIN} {MARK}", 6)
+    assert await value_of(node, VALUES) == [1] * 5 + [2]
+
+
+async def test_a_sorted_list_orders_its_ties(node):
+    statement = f"""MATCH (n:N) WITH n ORDER BY n.odd WITH collect(n) AS nodes
+        UNWIND nodes AS c MATCH (p:N) WHERE p <> c {MARK}"""
+    await run_on_new_chain(node, statement, 8)
+    assert sorted(await value_of(node, VALUES)) == [1] * 7 + [2]
+
+
+@pytest.mark.parametrize(
+    ("query", "values"), [("w1^9 w2^3 w3", [1, 1, 1, 2]), ("w1 w2 w3", [1, 2, 2, 2])]
+)
+async def test_hits_are_ordered_by_their_scores(node, query, values):
+    await rows_of(node, "CREATE FULLTEXT INDEX words IF NOT EXISTS FOR (n:Text) ON EACH [n.word]")
+    await rows_of(node, "CALL db.awaitIndexes()")
+    await run_on_new_chain(node, "MATCH (n:N) SET n:Text, n.word = 'w' + n.i", 4)
+    hits = f"CALL db.index.fulltext.queryNodes('words', '{query}') YIELD node AS p"
+    await rows_of(node, f"{hits} MATCH (p)-[:T]->(c) {MARK}")
+    assert await value_of(node, VALUES) == values
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "WITH b, count(*) AS paths SET b.v = 1 SET b.v = paths",
+        f"WITH p, count(*) AS paths MATCH (p)-->(c) {MARK}",
+    ],
+)
+async def test_paths_get_no_positions_that_cannot_matter(rest):
+    query, info = bind_statement(parse(f"MATCH (p {{i: 1}})-[*1..8]->(b) {rest}", 1000).body)
+    rewrite(query, info, Assumptions())
+    assert not any(clause.group for clause in query.branches[0])
 
 
 async def test_a_sort_orders_only_the_rows_whose_keys_differ(node):
