@@ -34,6 +34,7 @@ from cluster_core.cypher.binder.review import review, review_preamble
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.commands.administration import AdministrationProgram
 from cluster_core.cypher.commands.schema import SchemaProgram
+from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import encoded_steps, explained, outline_of
 from cluster_core.cypher.fragments import (
@@ -44,7 +45,6 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.list_paths import ListPaths
 from cluster_core.cypher.logical.assumptions import Answer, Assumptions, Question
 from cluster_core.cypher.logical.fragments import Split, split_of
 from cluster_core.cypher.logical.node_usage import node_usage
@@ -133,13 +133,13 @@ async def _from_template(
 
 
 async def _prepare_dynamic(
-    text: str, limits: LimitConfig, database: str, unsorted: ListPaths
+    text: str, limits: LimitConfig, database: str, order: DynamicOrder
 ) -> Program:
     """Prepare a statement for a procedure. Its parameters may be elements, so it is kept apart."""
-    program: Program | None = _programs.find(key := (database, text, unsorted), limits)
+    program: Program | None = _programs.find(key := (database, text, order), limits)
     if program is None:
         _require_short(text, limits)
-        work = partial(_program, text, limits, dynamic=unsorted)
+        work = partial(_program, text, limits, dynamic=order)
         program = await _in_thread_if_long(len(text), work)
         if isinstance(program, _QueryProgram) and password_offset(text) is None:
             _programs.keep(key, program)
@@ -197,7 +197,7 @@ def _program(
     literals: Literals | None = None,
     kept: Collection[int] = (),
     *,
-    dynamic: ListPaths | None = None,
+    dynamic: DynamicOrder | None = None,
 ) -> Program:
     statement = parse(text, limits.cypher_tokens_max)
     arguments = partial(_QueryProgram, text, mode="run", limits=limits)
@@ -260,7 +260,7 @@ class _QueryProgram:
         literals: Literals | None = None,
         kept: Collection[int] = (),
         *,
-        dynamic: ListPaths | None = None,
+        dynamic: DynamicOrder | None = None,
     ) -> None:
         self.text = text
         """The text that was parsed. In a copy it is the template's."""
@@ -277,7 +277,7 @@ class _QueryProgram:
         self.limits = limits
         self._mode = mode
         self._dynamic = dynamic
-        """For the statement of a procedure, the unsorted lists in its parameters."""
+        """None unless it is the statement of a procedure."""
         self._bind(query)
         self._runs_algorithm = any(it.name.startswith(_ALGORITHMS) for it in self._info.procedures)
         self.columns = tuple(self._query.columns)
@@ -290,6 +290,9 @@ class _QueryProgram:
             self._info.merges,
         )
         self._rewrite(Assumptions())
+        self.traits = self.traits._replace(
+            has_write_group=self._info.has_write_group, unsorted=self._info.unsorted_result
+        )
         self._syntax = None if self._folder is None else query
         self._specialized: dict[Hashable, _QueryProgram] = {}
         """The variants by their answers. All copies and variants share the dictionary."""
@@ -304,7 +307,7 @@ class _QueryProgram:
     def _bind(self, query: Query) -> None:
         self._query, self._info = bind_statement(query)
         if self._dynamic is not None:
-            self._info.has_element_parameters, self._info.unsorted_parameters = True, self._dynamic
+            self._info.has_element_parameters, self._info.order = True, self._dynamic
 
     def _rewrite(self, known: Assumptions) -> None:
         rewrite(self._query, self._info, known, sorts_pages=self.limits.row_order == "any")
@@ -552,6 +555,8 @@ class _QueryProgram:
         """Yield the parts of the result. Without ``stream`` there is only one."""
         run.profile = {} if self._mode == "profile" else None
         slots = list(self._query.columns.values())
+        if self._info.position_slot is not None:
+            slots.append(self._info.position_slot)
         result = ResultBuffer(run, len(slots), may_be_cut=self.access == "read")
         gathered = None if run.view is None else run.view.gathered
         shown = plan.pipeline
@@ -566,7 +571,6 @@ class _QueryProgram:
                 rows=rows,
                 bound=result.bound,
                 plan=steps,
-                unsorted=self._info.unsorted_result,
                 size_bytes=size,
                 memory=memory,
                 has_more=has_more,

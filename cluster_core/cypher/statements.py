@@ -70,8 +70,6 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
-    unsorted: ListPaths = NO_LISTS
-    """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""
     system_updates: int = 0
     size_bytes: int = 0
     """The approximate size of ``rows`` in memory."""
@@ -84,7 +82,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Traits(NamedTuple):
-    """The properties of a statement's text on which concurrency control depends."""
+    """The properties of a statement's text on which concurrency control and write order depend."""
 
     reads_graph: bool = False
     """It has a pattern or a procedure."""
@@ -92,6 +90,10 @@ class Traits(NamedTuple):
     """It aggregates or ranks rows before it writes, so any new match may change its result."""
     merges: bool = False
     """It has ``MERGE``, or a procedure that writes and so may merge."""
+    has_write_group: bool = False
+    """The positions of its rows may decide what it stores."""
+    unsorted: ListPaths = NO_LISTS
+    """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""
 
 
 class Program(Protocol):

@@ -9,6 +9,7 @@ from typing import Final
 
 from cluster_core.common.reports.statement_usage import MergeKey
 from cluster_core.cypher.binder.bound_tree import Query
+from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, DynamicOrder
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.notifications import Mistake
@@ -60,9 +61,11 @@ class StatementInfo:
     writes_in_transactions: int = 0
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""
-    unsorted_parameters: ListPaths = NO_LISTS
+    order: DynamicOrder = DEFAULT_ORDER
     unsorted_result: ListPaths = NO_LISTS
-    """For dynamic Cypher, the unsorted lists in its parameters, and in its rows."""
+    position_slot: int | None = None
+    """Holds the positions that ``order`` wants."""
+    has_write_group: bool = False
     has_guards: bool = False
     """It calls a function or procedure for the error that this may raise."""
     queries: list[Query] = field(default_factory=list)

@@ -44,7 +44,7 @@ def rewrite(
     for rule in RULES.values():
         _apply(rule, context)
     if query.writes or info.has_element_parameters:
-        unsorted = UnsortedLists(query, info.unsorted_parameters)
+        unsorted = UnsortedLists(query, info.order.unsorted)
         info.unsorted_result = unsorted.result
         add_row_positions(query, info, known, unsorted)
     _count_uses(query, info)
@@ -100,3 +100,5 @@ def _count_uses(query: Query, info: StatementInfo) -> None:
     writing = (index for index, operator in enumerate(operators) if writes(operator))
     info.prefix_clauses = next(writing, len(operators))
     info.uses = [*references(operators), *query.columns.values()]
+    if info.position_slot is not None:
+        info.uses.append(info.position_slot)

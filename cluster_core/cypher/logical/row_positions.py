@@ -45,6 +45,7 @@ from cluster_core.cypher.binder.bound_tree import (
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
+from cluster_core.cypher.dynamic_order import POSITION
 from cluster_core.cypher.functions.positions import FIRST_POSITION, ITEM_POSITIONS
 from cluster_core.cypher.logical.analysis import children, is_volatile, operators_of
 from cluster_core.cypher.logical.assumptions import Assumptions
@@ -65,10 +66,12 @@ def add_row_positions(
     query: Query, info: StatementInfo, known: Assumptions, unsorted: UnsortedLists
 ) -> None:
     """Rewrite a statement and its subqueries in place."""
-    if query.writes and info.writes > 1:
+    is_consumed = info.order.wants_positions and bool(query.columns)
+    if is_consumed or (query.writes and info.writes > 1):
         dependencies = Dependencies(query, info, known, for_write_order=True)
         tracer = _Tracer(info, dependencies, unsorted, _unwound(operators_of(query), set()))
-        tracer.trace_query(query, is_consumed=False)
+        if position := tracer.trace_query(query, is_consumed=is_consumed):
+            info.position_slot = position.index
 
 
 @dataclass
@@ -90,7 +93,7 @@ class _Tracer:
     """No pattern has followed the latest sort."""
 
     def trace_query(self, query: Query, *, is_consumed: bool) -> Slot | None:
-        """Rewrite a query. If its order ``is_consumed``, return each row's branch and position."""
+        """Rewrite a query. If its order ``is_consumed``, return its rows' positions."""
         start = partial(replace, self, position=None, is_sorted=False)
         tracers = [
             start(clauses=[], item_positions={**self.item_positions}) for _ in query.branches
@@ -105,11 +108,12 @@ class _Tracer:
             return None
         slot = self.info.slot(Kind.LIST)
         for index, (tracer, branch) in enumerate(zip(tracers, query.branches, strict=True)):
-            branch.append(Projection([(slot, _joined(_list(index), tracer.position))]))
+            branch.append(Projection([(slot, _joined(_list(0, index), tracer.position))]))
         return Slot(slot)
 
     def trace_branch(self, clauses: list[Clause], *, is_consumed: bool) -> None:
         groups = list(write_groups(clauses, self.dependencies))
+        self.info.has_write_group |= bool(groups)
         unseen = {id(clause) for group in groups for clause in group}
         positions: dict[int, Slot] = {}
         for clause, following in zip_longest(clauses, clauses[1:]):
@@ -134,6 +138,8 @@ class _Tracer:
                 self._projection(clause, follows_write=follows_write)
             case Unwind(Slot(source)) if source in self.item_positions:
                 self._restore(clause, self.item_positions[source])
+            case Unwind(tree.Parameter(self.info.order.batch)):
+                self._restore(clause, tree.Parameter(POSITION))
             case Unwind(source) if source not in self.unsorted:
                 self._sequence(clause)
             case Match(graph):
@@ -150,8 +156,8 @@ class _Tracer:
                 sequence = Constant(0) if inner is None else self._input_number()
                 self.clauses.append(clause)
                 if inner is not None:  # it is null after OPTIONAL CALL, or a failed batch
-                    known = Call("coalesce", [inner, _list(0)])
-                    self._move_to(_joined(self.position, _list(sequence), known))
+                    known = Call("coalesce", [inner, _list(0, 0)])
+                    self._move_to(_joined(self.position, _list(sequence, 0), known))
             case _:
                 self.clauses.append(clause)
                 if isinstance(clause, CallSubquery):
@@ -169,14 +175,21 @@ class _Tracer:
         self._move_to(_joined(self.position, _list(sequence, self._number(peers))))
 
     def _procedure(self, call: CallProcedure) -> None:
-        peers = []
-        if (output := call.procedure.ranked_by) is not None:
-            peers.append(rank := Slot(self.info.slot()))
-            call.yields.append((rank.index, output))
-            self.is_sorted = output < len(call.procedure.gives)
-        self._sequence(call, peers)
+        procedure, output = call.procedure, Slot(self.info.slot())
+        if procedure.gives_positions:
+            sequence = self._input_number()
+            call.yields.append((output.index, len(procedure.gives)))
+            self.clauses.append(call)
+            known = Call("coalesce", [output, _list()])  # it is null after OPTIONAL CALL
+            self._move_to(_joined(self.position, _list(sequence, 0), known))
+        elif procedure.ranked_by is None:
+            self._sequence(call)
+        else:
+            call.yields.append((output.index, procedure.ranked_by))
+            self._sequence(call, [output])
+            self.is_sorted = True
 
-    def _restore(self, unwind: Unwind, positions: Slot) -> None:
+    def _restore(self, unwind: Unwind, positions: Expression) -> None:
         """Unwind a collected list together with the positions of its items."""
         sequence, index = self._input_number(), Slot(self.info.slot(Kind.INTEGER))
         size = Call("coalesce", [Call("size", [unwind.source]), Constant(0)])

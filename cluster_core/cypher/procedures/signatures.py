@@ -10,6 +10,7 @@ from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.config import LimitConfig
+from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, DynamicOrder
 from cluster_core.cypher.functions import FunctionContext, Signature
 from cluster_core.cypher.functions.signatures import Meter, defaults_of, literals
 from cluster_core.cypher.functions.special_forms import SpecialForm
@@ -104,8 +105,8 @@ class Invocation(Protocol):
         """Return this call as the work of a batch sees it, with that batch's ``store``."""
         ...
 
-    async def prepare(self, text: str, unsorted: ListPaths = NO_LISTS) -> Program:
-        """Prepare dynamic Cypher, whose parameters may contain elements and ``unsorted`` lists.
+    async def prepare(self, text: str, order: DynamicOrder = DEFAULT_ORDER) -> Program:
+        """Prepare dynamic Cypher, whose parameters may contain elements.
 
         Raises CypherError if it needs more access than the procedure has declared.
         """
@@ -165,7 +166,9 @@ class Procedure:
     brief: Sequence[str] = ()
     """For a ``SHOW`` command, its columns without ``YIELD``. The default is all."""
     ranked_by: int | None = None
-    """The field that is equal in tied records, for the write order. It may follow the outputs."""
+    """The output by which its records are sorted. Equal values tie in the write order."""
+    gives_positions: bool = False
+    """Each record ends with a further output, ``POSITION``."""
     unsorted_parameters: ListPaths = NO_LISTS
     """In the copy for one clause, the unsorted lists in the argument ``params``."""
 

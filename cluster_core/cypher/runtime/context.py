@@ -20,10 +20,10 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.resources.memory import Reservation
 from cluster_core.common.scheduling.scheduler import Scheduler, give_way, scheduler
 from cluster_core.cypher.comparison import equivalence_key
+from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
-from cluster_core.cypher.list_paths import ListPaths
 from cluster_core.cypher.regex.jobs import Job
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
 from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, scalars_weight, weight
@@ -160,7 +160,9 @@ class ExecutionContext:
         value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
         self.unpaused_max = max(UNPAUSED_MAX, value_work)
         self.matcher = Matcher(limits, has_threads=governor.has_threads)
-        self.prepare: Callable[[str, LimitConfig, str, ListPaths], Awaitable[Program]] | None = None
+        self.prepare: Callable[[str, LimitConfig, str, DynamicOrder], Awaitable[Program]] | None = (
+            None
+        )
         """Prepares the dynamic Cypher of a procedure."""
 
     @cached_property

@@ -6,7 +6,6 @@ An inner statement runs on the caller's store, and so in its transaction, read s
 
 from __future__ import annotations
 
-import itertools
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
@@ -14,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.common.cypher_names import backticked
+from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.procedures.arguments import flag_option, present
@@ -31,6 +31,7 @@ __all__ = [
     "changes_since",
     "inside",
     "prefixed",
+    "record_of",
     "results",
 ]
 
@@ -81,10 +82,12 @@ def prefixed(clauses: str, text: str) -> str:
     return f"{clauses}RETURN * NEXT {text}" if clauses and _COMPOSED.match(text) else clauses + text
 
 
-async def results(call: Invocation, text: str, parameters: Datum) -> AsyncGenerator[Table, None]:
+async def results(
+    call: Invocation, text: str, parameters: Datum, order: DynamicOrder = DEFAULT_ORDER
+) -> AsyncGenerator[Table, None]:
     """Run a statement, and yield its result in one or more parts. The caller must close this."""
     with inside("in the inner statement"):
-        program = await call.prepare(text)
+        program = await call.prepare(text, order)
         if program.requirements.command or ADMIN in program.requirements.privileges:
             raise argument_error("it cannot be an administration command")
         first = await call.run(program, call.store, parameters or {}, stream=True)
@@ -120,15 +123,18 @@ def _tokens(call: Invocation, text: str) -> list[Token]:
     return tokens
 
 
+def record_of(table: Table, row: list[Datum]) -> tuple[dict[str, Datum], list[Datum]]:
+    """Return a row as a map, and its position."""
+    position = row[-1] if len(row) > len(table.columns) else []
+    return dict(zip(table.columns, row, strict=False)), position
+
+
 async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
-    """Yield each row with its rank. Unsorted matches all have the same."""
-    numbers = itertools.count()
-    async with aclosing(
-        results(call, _with_variables(call, text, parameters), parameters)
-    ) as parts:
+    order = DynamicOrder(wants_positions=POSITION in call.yielded)
+    text = _with_variables(call, text, parameters)
+    async with aclosing(results(call, text, parameters, order)) as parts:
         async for part in parts:
-            maps = (dict(zip(part.columns, row, strict=True)) for row in part.rows)
-            yield [[value, 0 if () in part.unsorted else next(numbers)] for value in maps]
+            yield [record_of(part, row) for row in part.rows]
 
 
 async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params: Datum) -> Pages:
@@ -140,7 +146,7 @@ async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params:
             raise type_error("`conditionals` must have a boolean and a string in turn")
     pairs = zip(conditions, texts, strict=True)
     if not (chosen := next((text for condition, text in pairs if condition), otherwise)):
-        yield [[{}, 0]]
+        yield [[{}, []]]
         return
     async with aclosing(_run(call, chosen, params)) as pages:
         async for page in pages:
@@ -201,12 +207,14 @@ _STATEMENT: Final = {"statement": _S, "params": _M}
 _BRANCH: Final = {"elseQuery": _S, "params": _M}
 _VALUE: Final = {"value": _M}
 _dynamic: Final = partial(built_in, is_guard=True)  # the inner statement may have a guard
-_ranked: Final = partial(_dynamic, ranked_by=1)
+_positioned: Final = partial(_dynamic, gives_positions=True)
 
 TABLE: Final = (
-    _ranked("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
+    _positioned("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
     *(
-        _ranked(f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True)
+        _positioned(
+            f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True
+        )
         for name in ("doIt", "runWrite")
     ),
     *(
@@ -222,7 +230,7 @@ TABLE: Final = (
         for name, writes in (("runMany", True), ("runManyReadOnly", False))
     ),
     *(
-        _ranked(
+        _positioned(
             f"apoc.{'do.' * writes}{name}",
             {**takes, **_BRANCH},
             _VALUE,

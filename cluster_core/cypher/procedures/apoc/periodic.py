@@ -10,16 +10,23 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, nullcontext, suppress
 from functools import partial
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from cluster_core.cypher.dynamic_order import POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, argument_error
-from cluster_core.cypher.list_paths import ITEM, of_container, of_entry
+from cluster_core.cypher.list_paths import ITEM, ListPaths, of_container, of_entry
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
-from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, binding, inside, prefixed
+from cluster_core.cypher.procedures.apoc.dynamic import (
+    STATISTICS,
+    binding,
+    inside,
+    prefixed,
+    record_of,
+)
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import weight
@@ -40,6 +47,7 @@ class _Batch(NamedTuple):
     offset: int
     """The number of rows before it."""
     rows: list[dict[str, Datum]]
+    positions: list[Datum]
     size_bytes: int
 
 
@@ -55,14 +63,16 @@ def _positive(config: Datum, name: str, default: int) -> int:
     return value
 
 
-async def _action_of(call: Invocation, text: str, rows: Table, config: Datum) -> _Action:
+async def _action_of(
+    call: Invocation, text: str, columns: Sequence[str], rows: ListPaths, config: Datum
+) -> _Action:
     """Prepare the action, with a prefix that makes the query's columns its variables.
 
     It gets no prefix if it reads the rows itself: with ``$column AS``, or from ``$_batch``.
     A parameter that names a column and no entry of ``params`` has each row's value.
     """
-    unsorted = of_container("_batch", rows.unsorted) | of_entry(ITEM, rows.unsorted)
-    columns, prepare = rows.columns, partial(call.prepare, unsorted=unsorted)
+    unsorted = of_container("_batch", rows) | of_entry(ITEM, rows)
+    prepare = partial(call.prepare, order=DynamicOrder(unsorted, "_batch"))
     default = "BATCH" if flag_option(config, "iterateList", True) else "SINGLE"
     mode = option(config, "batchMode", Kind.STRING, default).upper()
     if mode not in ("BATCH", "SINGLE", "BATCH_SINGLE"):
@@ -121,12 +131,22 @@ class _Iteration:
             program = await call.prepare(query)
             if program.access != "read":
                 raise argument_error("this statement cannot write")
+
+        async def action_for(columns: Sequence[str]) -> _Action:
+            with inside("cypherAction"):
+                return await _action_of(
+                    call, action_text, columns, program.traits.unsorted, self._config
+                )
+
+        action = await action_for(program.columns) if program.columns else None
+        with inside("cypherIterate"):
+            if action and action.program.traits.has_write_group:
+                program = await call.prepare(query, DynamicOrder(wants_positions=True))
             table = await call.run(program, call.store, self._parameters, stream=True)
         async with nullcontext() if table.rest is None else aclosing(table.rest):
             if not table.columns:
                 raise argument_error("cypherIterate must return at least one column")
-            with inside("cypherAction"):
-                action = await _action_of(call, action_text, table, self._config)
+            action = action or await action_for(table.columns)  # those of a command
             async with aclosing(self._batches(table)) as batches:
                 async for batch in batches:
                     self._window.append((batch, self._start(action, batch, 0)))
@@ -138,24 +158,29 @@ class _Iteration:
     async def _batches(self, first: Table) -> AsyncGenerator[_Batch, None]:
         table: Table | None = first
         rows: list[dict[str, Datum]] = []
+        positions: list[Datum] = []
         size = 0
         while table is not None:
             each = _ROW_BYTES + table.size_bytes // max(len(table.rows), 1)
             for row in table.rows:
-                rows.append(dict(zip(table.columns, row, strict=True)))
+                values, position = record_of(table, row)
+                rows.append(values)
+                positions.append(position)
                 size += each
                 self._call.keep(each)
                 await self._call.spend(2)
                 if len(rows) == self._size:
-                    yield self._counted(rows, size)
-                    rows, size = [], 0
+                    yield self._counted(rows, positions, size)
+                    rows, positions, size = [], [], 0
             with inside("cypherIterate"):
                 table = None if first.rest is None else await anext(first.rest, None)
         if rows or not self._counts["batches"]:  # APOC runs one batch even without rows
-            yield self._counted(rows, size)
+            yield self._counted(rows, positions, size)
 
-    def _counted(self, rows: list[dict[str, Datum]], size_bytes: int) -> _Batch:
-        batch = _Batch(self._counts["batches"], self._counts["rows"], rows, size_bytes)
+    def _counted(
+        self, rows: list[dict[str, Datum]], positions: list[Datum], size_bytes: int
+    ) -> _Batch:
+        batch = _Batch(self._counts["batches"], self._counts["rows"], rows, positions, size_bytes)
         self._counts.update(batches=1, rows=len(rows))
         return batch
 
@@ -171,6 +196,8 @@ class _Iteration:
             rows.append(store.adopt(row))
             await call.spend(weight(row) // 64 + 1)
         common = {**store.adopt(self._parameters), "_batch": rows, "_retry": retry}
+        if action.program.traits.has_write_group:
+            common[POSITION] = batch.positions
         for index, own in enumerate(rows if action.per_row else [{}]):
             parameters = {**common, **own, "_count": batch.offset + index}
             await call.run(action.program, store, parameters, stream=False)

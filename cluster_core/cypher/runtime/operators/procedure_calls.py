@@ -12,8 +12,8 @@ from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
+from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
-from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
@@ -108,10 +108,11 @@ class ProcedureInvocation:
         invocation.store = store
         return invocation
 
-    async def prepare(self, text: str, unsorted: ListPaths = NO_LISTS) -> Program:
+    async def prepare(self, text: str, order: DynamicOrder = DEFAULT_ORDER) -> Program:
         assert self._run.prepare is not None
-        unsorted |= self._procedure.unsorted_parameters
-        program = await self._run.prepare(text, self.limits, self.functions.database, unsorted)
+        if unsorted := self._procedure.unsorted_parameters:
+            order = order._replace(unsorted=unsorted)
+        program = await self._run.prepare(text, self.limits, self.functions.database, order)
         subject = f"a statement in {self._procedure.name}()"
         if not self._procedure.writes and (program.access != "read" or program.reads_files):
             raise argument_error(f"{subject} cannot write, or read files")
@@ -144,10 +145,8 @@ class ProcedureCall(Stage):
     yields: list[tuple[int, int]]
 
     def __post_init__(self) -> None:
-        outputs = list(self.procedure.gives)
-        self._yielded = frozenset(
-            outputs[index] for _, index in self.yields if index < len(outputs)
-        )
+        outputs = [*self.procedure.gives, POSITION]
+        self._yielded = frozenset(outputs[index] for _, index in self.yields)
 
     async def feed(self, rows: Rows) -> Batches:
         await self._prefetch(rows)

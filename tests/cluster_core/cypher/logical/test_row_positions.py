@@ -181,6 +181,24 @@ async def test_dynamic_cypher_has_the_order_of_its_input(node, statement):
         assert await value_of(node, VALUES) == [1] + [inner] * 10 + [2]
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        f"CALL apoc.periodic.iterate('@', '{MARK}', {{}})",
+        f"CALL apoc.cypher.run('@', {{}}) {YIELDED} {MARK}",
+    ],
+)
+async def test_the_rows_of_dynamic_cypher_keep_their_positions(node, statement):
+    for query, values in {
+        f"{HOP} RETURN p, c ORDER BY p.i / 3": [1, 2, 1, 2, 2, 1, 2, 2],
+        f"UNWIND [1, 2] AS copy {HOP} RETURN p, c": [1] + [2] * 7,
+        f"{LISTED} RETURN p, c UNION {HOP} RETURN p, c": [1] * 7 + [2],
+        "MATCH (:N)-[*0..]->(p)-->(c) RETURN p, c": [1] * 7 + [2],
+    }.items():
+        await run_on_new_chain(node, statement.replace("@", query), 8)
+        assert await value_of(node, VALUES) == values, query
+
+
 async def test_a_computed_key_of_a_map_separates_the_writes_of_dynamic_cypher_too(node):
     inner = f"{LISTED} SET p.v = 1 SET c.v = $map[$key]"
     statement = f"CALL apoc.cypher.doIt('{inner}', {{map: {{k: 2}}, key: 'k'}})"

@@ -1,0 +1,26 @@
+"""The order of the rows that enter and leave dynamic Cypher (``logical/row_positions.py``)."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
+
+__all__ = ["DEFAULT_ORDER", "POSITION", "DynamicOrder"]
+
+POSITION: Final = "\0position"
+"""The name of a hidden column, output or parameter with positions."""
+
+
+class DynamicOrder(NamedTuple):
+    """What a procedure tells the preparation of its statement."""
+
+    unsorted: ListPaths = NO_LISTS
+    """The unsorted lists in the parameters."""
+    batch: str | None = None
+    """The parameter with a list, whose items have their positions in the parameter ``POSITION``."""
+    wants_positions: bool = False
+    """Each row of a query gets its position as a last value, unless all rows are tied."""
+
+
+DEFAULT_ORDER: Final = DynamicOrder()
