@@ -23,6 +23,7 @@ __all__ = [
     "KeyConfig",
     "LimitConfig",
     "MembershipConfig",
+    "Neo4jBehaviour",
     "RaftConfig",
     "ReplicationConfig",
     "SettingSpec",
@@ -31,6 +32,7 @@ __all__ = [
 ]
 
 T = TypeVar("T")
+Neo4jBehaviour = Literal["float-lists", "client-timeout-code"]
 
 INDEXES_CEILING: Final = 20_000
 """The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
@@ -335,6 +337,10 @@ class LimitConfig:
     row_order: Literal["any", "created"] = _setting("any", Subject.QUERIES)
     """For tests: with created, small Cypher scans and hops are sorted by creation, as on a fresh
     Neo4j. Patterns then bypass the column cache."""
+    neo4j_behaviours: tuple[Neo4jBehaviour, ...] = _setting((), Subject.QUERIES)
+    """Opt-in behaviours of Neo4j, comma-separated. With float-lists, Cypher stores a list that
+    mixes integers and floats as floats. With client-timeout-code, a timeout that the client set
+    fails with TransactionTimedOutClientConfiguration. Give all servers the same list."""
     query_rows_max: int = _setting(10_000, Subject.QUERIES)
     """Maximum rows per page, groups or requested CIDs of a JSON query."""
     query_depth_max: int = _setting(50, Subject.QUERIES)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from itertools import islice
 from math import isfinite
+from types import NoneType
 from typing import Final
 
 from cluster_core.cypher.errors import type_error
@@ -13,7 +14,16 @@ from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value, problem_of
 
-__all__ = ["are_short", "equals_nothing", "key_bytes", "lookup_key", "stored", "values_key"]
+__all__ = [
+    "are_short",
+    "equals_nothing",
+    "key_bytes",
+    "lookup_key",
+    "mixes_numbers",
+    "stored",
+    "values_key",
+    "with_float_lists",
+]
 
 _SHORT_CHARACTERS: Final = 200
 _NUMBER_BYTES: Final = 8
@@ -61,6 +71,21 @@ def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> Hashabl
 def key_bytes(key: Hashable) -> int:
     """Return the approximate size of a :func:`lookup_key`."""
     return len(key) if type(key) is str or type(key) is bytes else _NUMBER_BYTES
+
+
+def mixes_numbers(value: Datum) -> bool:
+    """Return True for a list of both integers and floats, with nothing else but nulls."""
+    return type(value) is list and set(map(type, value)) - {NoneType} == {int, float}
+
+
+def with_float_lists(properties: Mapping[str, Datum]) -> dict[str, Value]:
+    """Return ``properties`` with only floats in each list that mixes numbers."""
+    return {
+        name: [item if item is None else float(item) for item in value]
+        if mixes_numbers(value)
+        else value
+        for name, value in properties.items()
+    }
 
 
 def stored(value: Datum) -> Value:

@@ -19,12 +19,18 @@ _PROBLEM_FIELDS: Final = (
 """Fields of the problem document that are passed to the client."""
 
 
-def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[str, Any]:
+def failure_of(
+    error: KotobaError, version: Version, *, commits: bool, client_timeout: bool = False
+) -> dict[str, Any]:
     """Build the metadata of a FAILURE message. Its ``kotoba`` key holds the HTTP API's problem.
 
-    ``commits`` is True if the failed request would have committed something.
+    The options are those of :func:`code_of`.
     """
-    code = VIOLATION if isinstance(error, Violation) else code_of(error, commits=commits)
+    code = (
+        VIOLATION
+        if isinstance(error, Violation)
+        else code_of(error, commits=commits, client_timeout=client_timeout)
+    )
     problem = problem_document(error)
     fields = {name: problem[name] for name in _PROBLEM_FIELDS if name in problem}
     said = {"message": message_of(error, code), "kotoba": fields}

@@ -59,7 +59,7 @@ from kotoba_server.gateway.access.authentication import (
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
-from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode
+from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode, reports_client_timeout
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Draining, Unauthorized, presentable
@@ -142,6 +142,7 @@ class BoltHandler:
         self._default_filter = self._filter = NotificationFilter()
         """The notification filters of the connection and of the current transaction."""
         self._driver = ""
+        self._reports_client_timeout = False
         self._commits = False
         """True if the current message may already have committed something."""
         self._has_committed = False
@@ -612,6 +613,8 @@ class BoltHandler:
         OWNER.set(self._allocation.owner)
         self._mode = mode_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
+        limits = self._database.config.limits
+        self._reports_client_timeout = reports_client_timeout(options.tx_timeout, limits)
 
     def _served(self, database: str) -> CypherDatabase:
         return self._database if database == DATABASE else self._database.database(database)
@@ -633,5 +636,11 @@ class BoltHandler:
         if is_ignored and not is_final:
             self.out += IGNORED
         else:
-            self.out += failure(failure_of(error, self.session.version, commits=self._commits))
+            metadata = failure_of(
+                error,
+                self.session.version,
+                commits=self._commits,
+                client_timeout=self._reports_client_timeout,
+            )
+            self.out += failure(metadata)
         self.session.fail(fatal=is_final)

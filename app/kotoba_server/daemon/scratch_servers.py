@@ -17,12 +17,19 @@ import sys
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
-from pydantic_settings import BaseSettings, SettingsConfigDict
+from pydantic import BeforeValidator
+from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig, ImportConfig, KeyConfig, LimitConfig
+from cluster_core.common.config import (
+    ClusterConfig,
+    ImportConfig,
+    KeyConfig,
+    LimitConfig,
+    Neo4jBehaviour,
+)
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import CannotListen
 from cluster_core.topology.membership import bootstrap
@@ -33,6 +40,7 @@ from kotoba_server.gateway.main import create_app
 from kotoba_server.logs import configure_logs
 from kotoba_server.peers.transport import HttpTransport
 from kotoba_server.settings import load_settings
+from kotoba_server.settings.values import split_list
 
 __all__ = ["main"]
 
@@ -47,6 +55,9 @@ class _Options(BaseSettings):
 
     stay_open: bool = False
     row_order: Literal["any", "created"] = "any"
+    neo4j_behaviours: Annotated[
+        tuple[Neo4jBehaviour, ...], NoDecode, BeforeValidator(split_list)
+    ] = ()
     expiry_interval_ms: int = LimitConfig().expiry_interval_ms
 
 
@@ -62,7 +73,11 @@ async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, st
     )
     options = load_settings(_Options, {})
     keys = KeyConfig(stay_open=options.stay_open)
-    limits = LimitConfig(row_order=options.row_order, expiry_interval_ms=options.expiry_interval_ms)
+    limits = LimitConfig(
+        row_order=options.row_order,
+        neo4j_behaviours=options.neo4j_behaviours,
+        expiry_interval_ms=options.expiry_interval_ms,
+    )
     config = ClusterConfig(partition_count=1, imports=files, keys=keys, limits=limits)
     cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
     transport.app = gateway = create_app(cluster)

@@ -40,6 +40,7 @@ class _Entry:
     is_read_only: bool
     is_busy: bool = False
     has_idle_timeout: bool = False
+    reports_client_timeout: bool = False
     notifications_filter: Neo4jNotificationsFilter | None = None
     used: set[tuple[Permission, str]] = field(default_factory=set)
     """The privileges that its statements needed."""

@@ -65,6 +65,7 @@ _LISTS: Final = (
     "primary_addresses",
     "import_hosts",
     "import_mirrors",
+    "neo4j_behaviours",
 )
 _ADDRESSES: Final = ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise")
 

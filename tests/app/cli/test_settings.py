@@ -137,6 +137,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) ->
         "bolt_read_consistency": "read_your_writes",
         "lock_waits": "hold",
         "row_order": "created",
+        "neo4j_behaviours": ("float-lists", "client-timeout-code"),
         "stay_open": True,
         "isolation": "read-committed",
         "backup_targets": ("/backups",),

@@ -12,6 +12,7 @@ import orjson
 from starlette.types import Scope
 
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
+from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.errors import (
     CypherError,
     ErrorType,
@@ -65,6 +66,7 @@ __all__ = [
     "error_json",
     "errors_response",
     "message_of",
+    "reports_client_timeout",
 ]
 
 _BASIC: Final = b"www-authenticate", b'Basic realm="Neo4j", charset="UTF-8"'
@@ -114,6 +116,9 @@ _BUSY: Final = _Code("TransientError.Request.NoThreadsAvailable", _ROLLBACK)
 _UNAVAILABLE: Final = _Code("TransientError.General.DatabaseUnavailable", _CONNECTION)
 """Makes a driver avoid this server until it refreshes its routing table."""
 _MAYBE_COMMITTED: Final = _Code("DatabaseError.Transaction.TransactionCommitFailed", _UNKNOWN)
+_CLIENT_TIMEOUT: Final = _Code(
+    "ClientError.Transaction.TransactionTimedOutClientConfiguration", _ROLLBACK
+)
 
 _OF_STATEMENTS: Final[dict[ErrorType, _Code]] = {
     "SyntaxError": _Code("ClientError.Statement.SyntaxError", _RULE),
@@ -174,8 +179,16 @@ _WORDINGS: Final = {
 """The wording of a CypherError without one of its own, by its type and reason."""
 
 
-def error_json(error: KotobaError, *, commits: bool = False) -> dict[str, str]:
-    code = code_of(error, commits=commits)
+def reports_client_timeout(requested_ms: int | None, limits: LimitConfig) -> bool:
+    """Return True if this timeout has a code of its own. One that the server shortens has not."""
+    is_granted = 0 < (requested_ms or 0) <= limits.cypher_timeout_ms_max
+    return is_granted and "client-timeout-code" in limits.neo4j_behaviours
+
+
+def error_json(
+    error: KotobaError, *, commits: bool = False, client_timeout: bool = False
+) -> dict[str, str]:
+    code = code_of(error, commits=commits, client_timeout=client_timeout)
     return {"code": f"Neo.{code.name}", "message": message_of(error, code)}
 
 
@@ -235,8 +248,11 @@ def _unique_violation(fields: dict[str, Any]) -> str:
     return f"{start} `{fields['label']}` and {key}, which must be unique"
 
 
-def code_of(error: KotobaError, *, commits: bool) -> _Code:
-    """``commits`` is True if the failed request would have committed something."""
+def code_of(error: KotobaError, *, commits: bool, client_timeout: bool = False) -> _Code:
+    """``commits`` is True if the failed request would have committed something.
+
+    ``client_timeout`` is the result of :func:`reports_client_timeout` for its transaction.
+    """
     if commits and not isinstance(error, RequestError | RetryError | StatementTimedOut):
         return _MAYBE_COMMITTED
     if isinstance(error, SchemaError):
@@ -251,6 +267,7 @@ def code_of(error: KotobaError, *, commits: bool) -> _Code:
         return code._replace(name=f"ClientError.{error.neo4j_code}") if error.neo4j_code else code
     if isinstance(error, Conflict) and error.extra.get("reason") in _OF_CONFLICT_REASONS:
         return _OF_CONFLICT_REASONS[error.extra["reason"]]
-    if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long
-        return _OF_CLASSES[OutcomeUnknown]
-    return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)
+    has_expired = error.extra.get("name") == "timeout_ms"  # the transaction was open for too long
+    kinds = (OutcomeUnknown,) if has_expired else type(error).__mro__
+    kind = next(kind for kind in kinds if kind in _OF_CLASSES)
+    return _CLIENT_TIMEOUT if client_timeout and kind is OutcomeUnknown else _OF_CLASSES[kind]

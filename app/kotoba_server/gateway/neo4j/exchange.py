@@ -24,7 +24,12 @@ from kotoba_server.gateway.access.roles import ACCESS, authorize
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of, session_in
-from kotoba_server.gateway.neo4j.errors import TransactionNotFound, WriteInReadMode
+from kotoba_server.gateway.neo4j.errors import (
+    TransactionNotFound,
+    WriteInReadMode,
+    error_json,
+    reports_client_timeout,
+)
 from kotoba_server.gateway.neo4j.results import Format, Output
 from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
@@ -66,6 +71,7 @@ class Exchange:
         self._is_read_only = False
         self._session: Timestamp | None = None
         self._timeout_ms: int | None = None
+        self._reports_client_timeout = False
         self._isolation: IsolationLevel | None = None
         self._metadata: dict[str, Datum] = {}
         self._statement_database = database_of(self._scope)
@@ -73,6 +79,9 @@ class Exchange:
     @property
     def bookmarks(self) -> list[str]:
         return [] if self._session is None else [bookmark_of(self._session)]
+
+    def error_json(self, error: KotobaError) -> dict[str, str]:
+        return error_json(error, commits=self.commits, client_timeout=self._reports_client_timeout)
 
     def impersonate(self, name: str) -> None:
         """Execute as the user ``name``. A later request of a transaction may only repeat it."""
@@ -96,9 +105,9 @@ class Exchange:
         if (mode := (access_mode or "write").lower()) not in ("read", "write"):
             raise invalid("accessMode", "must be READ or WRITE")
         self._is_read_only, self._session = mode == "read", session_in(bookmarks or ())
-        self._timeout_ms = (
-            min(timeout_ms, self._cluster.config.limits.cypher_timeout_ms_max) or None
-        )
+        limits = self._cluster.config.limits
+        self._timeout_ms = min(timeout_ms, limits.cypher_timeout_ms_max) or None
+        self._reports_client_timeout = reports_client_timeout(timeout_ms, limits)
         self._isolation = isolation_in(metadata)
         self._metadata = abridged_map(metadata or {})  # it may outlive the request's memory budget
         if "logged" in self._scope["state"]:
@@ -124,6 +133,7 @@ class Exchange:
         entry.transaction.is_implicit = is_implicit
         entry.notifications_filter = self.notifications_filter
         entry.has_idle_timeout = self._timeout_ms is None
+        entry.reports_client_timeout = self._reports_client_timeout
         return begun.rpartition("-")[2]
 
     def expires_at(self, number: str) -> float:
@@ -145,6 +155,7 @@ class Exchange:
                     raise NotFound(detail)
                 entry = transactions.entry(transaction.id)
                 self._is_read_only = entry.is_read_only
+                self._reports_client_timeout = entry.reports_client_timeout
                 self.notifications_filter = entry.notifications_filter
                 self._transaction = transaction
                 yield transaction

@@ -25,7 +25,7 @@ from cluster_core.common.types import name_of
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.neo4j.affinity import AFFINITY, response_of_owner
-from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
+from kotoba_server.gateway.neo4j.errors import TransactionNotFound, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
@@ -106,7 +106,7 @@ async def _query(
     except Exception as exception:
         error = presentable(exception, doing="answering the Query API")
         log_failure(request.scope, error)
-        failure = error_json(error, commits=exchange.commits)
+        failure = exchange.error_json(error)
         if isinstance(error, TransactionNotFound):
             failure["code"] = "Neo.ClientError.Request.Invalid"
         summary["errors"] = [failure]
@@ -186,7 +186,7 @@ async def _statements(
     except Exception as exception:
         refusal = presentable(exception, doing="answering the transactional API")
         log_failure(request.scope, refusal)
-        summary["errors"] = [failure := error_json(refusal, commits=exchange.commits)]
+        summary["errors"] = [failure := exchange.error_json(refusal)]
         if isinstance(refusal, InvalidRequest) and not is_read:
             failure["code"] = "Neo.ClientError.Request.InvalidFormat"
     if refusal is not None and (status := _kept_status(refusal, exchange)):

@@ -23,7 +23,7 @@ from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_memory import CHANGE_BYTES
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
-from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.property_values import are_short, with_float_lists
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
@@ -136,6 +136,7 @@ class WriteBuffer:
         self.digests: Final = elements.digests
         self._elements = elements
         self._limits = limits
+        self._has_float_lists = "float-lists" in limits.neo4j_behaviours
         self._cluster_version = cluster_version
         self._is_allowed = allowed
         self._before: dict[bytes, _State | None] = {}
@@ -165,6 +166,8 @@ class WriteBuffer:
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
         checked = self._checked_labels(tuple(labels))
+        if self._has_float_lists:
+            properties = with_float_lists(properties)
         node = Node(self._new_id(), checked, admitted := self._admitted(properties))
         self._touch(node, is_created=True)
         self.operations.nodes_created += 1
@@ -180,6 +183,8 @@ class WriteBuffer:
                 end.current_properties()  # raises
             _require_stored(end)
         self._checked_labels((type,))
+        if self._has_float_lists:
+            properties = with_float_lists(properties)
         admitted = self._admitted(properties) if properties else {}
         made = Relationship(self._new_id(), type, source, target, admitted)
         self._touch(made, is_created=True)
@@ -265,6 +270,8 @@ class WriteBuffer:
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
     ) -> bool:
         current = element.current_properties()
+        if self._has_float_lists:
+            properties = with_float_lists(properties)
         if is_routine := (
             not replace
             and self._are_routine(properties, len(current))

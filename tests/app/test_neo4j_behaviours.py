@@ -1,0 +1,60 @@
+"""Tests of the setting ``neo4j_behaviours``."""
+
+import httpx
+import pytest
+from neo4j import AsyncGraphDatabase, Query
+from neo4j.exceptions import Neo4jError
+
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.fuzz.runs import serving
+
+ENDLESS = "UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b WITH sum(a % b) AS total"
+TIMED_OUT = "Neo.ClientError.Transaction.TransactionTimedOut"
+WRITES = (
+    "CREATE (e {list: $list})",
+    "CREATE ()-[e:R {list: $list}]->()",
+    "UNWIND range(1, 40) AS i MERGE (e:Merged {list: $list})",
+    "UNWIND range(1, 40) AS i CREATE (e) SET e += {list: $list}",
+    "CALL apoc.create.node([], {list: $list}) YIELD node AS e",
+)
+
+
+@pytest.mark.parametrize(
+    ("behaviours", "stored"), [((), "[2, 1.5]"), (("float-lists",), "[2.0, 1.5]")]
+)
+async def test_mixed_numbers_are_stored_as_floats_on_request(behaviours, stored):
+    async with serving(keys=False, neo4j_behaviours=behaviours) as (cluster, _):
+        for write in WRITES:
+            written = await value_of(cluster, f"{write} RETURN DISTINCT e.list", list=[2, 1.5])
+            assert repr(written) == stored, write
+        assert repr(await value_of(cluster, "MATCH (e:Merged) RETURN e.list")) == stored
+        census = "CALL apoc.meta.relTypeProperties() YIELD propertyTypes RETURN propertyTypes"
+        assert await rows_of(cluster, census) == [[["DoubleArray"]]]
+        for other in ([1, 2], [True, 1.5], [1, 1.5, "a"], []):
+            written = await value_of(cluster, f"{WRITES[0]} RETURN e.list", list=other)
+            assert repr(written) == repr(other)
+
+
+async def test_only_the_timeout_of_a_client_gets_its_code():
+    limits = {"neo4j_behaviours": ("client-timeout-code",), "cypher_timeout_ms": 50}
+    async with (
+        serving(keys=False, **limits) as (cluster, address),
+        AsyncGraphDatabase.driver(f"bolt://{cluster.bolt_addresses()[0]}") as driver,
+        driver.session() as session,
+        httpx.AsyncClient(base_url=f"http://{address}", trust_env=False, timeout=60) as http,
+    ):
+        statement = f"{ENDLESS} RETURN total"
+        for timeout, code in ((0.05, f"{TIMED_OUT}ClientConfiguration"), (None, TIMED_OUT)):
+            with pytest.raises(Neo4jError) as implicit:
+                await (await session.run(Query(f"{ENDLESS} CREATE ()", timeout=timeout))).data()
+            transaction = await session.begin_transaction(timeout=timeout)
+            with pytest.raises(Neo4jError) as explicit:
+                await (await transaction.run(statement)).data()
+            await transaction.close()
+            response = await http.post(
+                "/db/neo4j/tx/commit",
+                json={"statements": [{"statement": statement}]},
+                headers={"max-execution-time": "50"} if timeout else {},
+            )
+            (error,) = response.json()["errors"]
+            assert [implicit.value.code, explicit.value.code, error["code"]] == [code] * 3
