@@ -30,6 +30,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import Table
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.property_values import mixes_numbers
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import KINDS, Datum, Element, Node, Relationship
 
@@ -328,5 +329,7 @@ def _signature(properties: Mapping[str, Datum]) -> tuple[str, ...]:
 
 def _stored_type(value: Datum) -> str:
     if type(value) is list:
-        return f"{_stored_type(next((item for item in value if item is not None), ''))}Array"
+        first = next((item for item in value if item is not None), "")
+        is_widened = type(first) is int and mixes_numbers(value)
+        return f"{_STORED_TYPES[float if is_widened else type(first)]}Array"
     return _STORED_TYPES[type(value)]
