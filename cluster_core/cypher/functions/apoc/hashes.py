@@ -1,4 +1,4 @@
-"""``apoc.util.md5``, ``apoc.util.sha*`` and ``apoc.hashing.fingerprint``.
+"""``apoc.util.md5``, ``apoc.util.sha*`` and ``apoc.hashing``.
 
 Programs store these hashes and use them as keys, so each value is spelled exactly as in Java.
 """
@@ -8,12 +8,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator
 from functools import partial
-from types import NoneType
 from typing import Final
 
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.functions.apoc.declaration import apoc, items_of, reading_all
+from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, reading_all
+from cluster_core.cypher.functions.apoc.fingerprint_scope import FingerprintScope
 from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.temporal import Temporal
@@ -59,23 +59,30 @@ def _hash(algorithm: str, meter: Meter, values: list[Datum]) -> str:
 
 
 def _fingerprint(meter: Meter, subject: Datum, excluded_keys: Datum = ()) -> str:
-    excluded = set(items_of(excluded_keys, str, NoneType))
+    config = {"strategy": "EAGER", "mapDisallowList": list(excluded_keys or ())}
+    return _fingerprinting(meter, subject, config)
+
+
+def _fingerprinting(meter: Meter, subject: Datum, config: Datum = None) -> str:
+    scope = FingerprintScope(entries_of(config))
 
     def checksum(value: Datum) -> str:
-        return _digest("md5", meter, parts(value)).upper()
+        return _digest(scope.algorithm, meter, parts(value)).upper()
 
     def parts(value: Datum) -> Iterator[str]:
         meter.charge(2)
         if isinstance(value, Node):
-            yield from _in_java_order(value.current_labels())
-            yield from parts(value.current_properties())
+            labels = value.current_labels()
+            yield from _in_java_order(filter(scope.nodes.covers, labels))
+            yield from parts(scope.nodes.selected(labels, value.current_properties()))
         elif isinstance(value, Relationship):
-            yield value.type + checksum(value.source) + checksum(value.target)
-            yield from parts(value.current_properties())
+            if scope.relationships.covers(value.type):
+                yield value.type + checksum(value.source) + checksum(value.target)
+            yield from parts(scope.relationships.selected([value.type], value.current_properties()))
         elif isinstance(value, Path):
             yield from parts([value.nodes, value.relationships])
         elif isinstance(value, dict):
-            keys = _in_java_order(key for key in value if key not in excluded)
+            keys = _in_java_order(filter(scope.map_keys.admits, value))
             yield from (key + checksum(value[key]) for key in keys)
         elif isinstance(value, list | bytes):
             for item in _items(value):
@@ -100,6 +107,13 @@ TABLE: Final = (
         "hashing.fingerprint(object ANY, excludedPropertyKeys LIST?) STRING",
         _fingerprint,
         "Returns an MD5 checksum of a value. That of an element depends only on its content.",
+        is_metered=True,
+        takes_null=True,
+    ),
+    apoc(
+        "hashing.fingerprinting(object ANY, config MAP?) STRING",
+        _fingerprinting,
+        "Returns a checksum of the labels, types and keys of a value that the options select.",
         is_metered=True,
         takes_null=True,
     ),

@@ -18,7 +18,7 @@ from cluster_core.cypher.procedures.arguments import elements_of, option, presen
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.store import Index, Of, Search
-from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Comparison
 
@@ -92,6 +92,18 @@ async def _clone_subgraph(call: Invocation, given: Datum, rels: Datum, config: D
             properties = await _copied(call, old, skipped)
             store.create_relationship(old.type, images[old.source], images[old.target], properties)
     return records
+
+
+async def _clone_paths(call: Invocation, paths: Datum, config: Datum) -> Records:
+    nodes: dict[Node, None] = {}
+    relationships: dict[Relationship, None] = {}
+    for path in paths or ():
+        if type(path) is not Path:
+            raise argument_error("`paths` takes a list of paths")
+        nodes |= dict.fromkeys(path.nodes)
+        relationships |= dict.fromkeys(path.relationships)
+        await call.spend(len(path.nodes))
+    return await _clone_subgraph(call, list(nodes), list(relationships), config)
 
 
 async def _stand_ins(call: Invocation, config: Datum) -> dict[Node, Node]:
@@ -198,6 +210,15 @@ TABLE: Final = (
         _clone_subgraph,
         "Copies nodes, with the given relationships or else all between them.",
         *([], {}),
+        writes=True,
+    ),
+    built_in(
+        "apoc.refactor.cloneSubgraphFromPaths",
+        {"paths": _L, "config": _M},
+        _outcome(Kind.NODE),
+        _clone_paths,
+        "Copies the nodes and relationships of paths.",
+        {},
         writes=True,
     ),
     *(

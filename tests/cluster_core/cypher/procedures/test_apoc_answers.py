@@ -62,6 +62,21 @@ async def test_the_elements_of_a_list_are_loaded_together(server, function, monk
     assert 0 < len(retries) <= 3
 
 
+@pytest.mark.parametrize(
+    ("arguments", "covered"),
+    [
+        ("a", "{}"),
+        ("r, {strategy: 'EAGER'}", "r"),
+        ("a, {allNodesDisallowList: ['l', 'f']}", "{n: 'a'}"),
+        ("a, {nodeAllowMap: {A: ['f']}}", "['A', {f: 0.5}]"),
+        ("r, {allRelsAllowList: ['w']}", "{w: 1}"),
+    ],
+)
+async def test_options_select_what_a_fingerprint_covers(server, arguments, covered):
+    equality = f"hashing.fingerprinting({arguments}) = apoc.hashing.fingerprint({covered})"
+    assert await value_of(server, statement_of(equality)) is True
+
+
 async def test_only_the_retained_values_count_as_memory(server):
     rows = "UNWIND range(1, 8000) AS i WITH i, $text + i AS text RETURN size(apoc.agg."
     for call in ("last(text)", "slice(text, 0, 104)", "maxItems(text, i).items[0]"):

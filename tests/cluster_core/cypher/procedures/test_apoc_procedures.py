@@ -216,6 +216,13 @@ async def test_a_cloned_subgraph_is_linked_only_to_its_stand_ins(harbour, argume
     assert await rows_of(harbour, cloned) == legs
 
 
+async def test_what_paths_share_is_cloned_once(harbour):
+    paths = "FromPaths(COLLECT { MATCH p = (a)-[*]->(end) WHERE end <> a RETURN p })"
+    await rows_of(harbour, CLONE.replace("(%s)", paths))
+    cloned = "MATCH (x:Clone)-[r]->(y:Clone) RETURN x.k, r.km, y.k ORDER BY r.km"
+    assert await rows_of(harbour, cloned) == [["a", 1, "b"], ["b", 3, "c"]]
+
+
 async def test_a_stand_in_needs_its_original(harbour):
     with pytest.raises(CypherError, match="pairs of nodes"):
         await rows_of(harbour, CLONE % "[a], [], {standinNodes: [[c]]}")
