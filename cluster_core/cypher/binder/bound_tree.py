@@ -337,6 +337,13 @@ class Batching:
     """
 
 
+class NameTest(NamedTuple):
+    """Passes if in no row one of ``values`` is, lists or has as a key one of ``names``."""
+
+    values: list[Expression]
+    names: frozenset[str]
+
+
 @dataclass(slots=True)
 class CallSubquery(_Clause):
     query: Query
@@ -344,6 +351,10 @@ class CallSubquery(_Clause):
     batching: Batching | None
     is_inline: bool = False
     """A union of ``rules/separate_aggregation.py``, which runs for whole batches of rows."""
+    is_call_loop: bool = False
+    """A loop of ``logical/lazy_calls.py``. Its rows go on even if it has no columns."""
+    choice: NameTest | None = None
+    """If set, all rows take the first of two branches if they pass, and else the second."""
 
 
 @dataclass(slots=True)
@@ -354,6 +365,8 @@ class CallProcedure(_Clause):
     """Pairs of a slot and the index of the procedure output that it receives."""
     where: Expression | None
     optional: bool
+    streams: bool = False
+    """Although it writes, it passes on each row at once. Only a loop has such a call."""
 
 
 @dataclass(slots=True)

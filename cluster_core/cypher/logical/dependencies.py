@@ -31,10 +31,10 @@ from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.type_specs import simple
 from cluster_core.cypher.values import Kind
 
-__all__ = ["Dependencies", "Footprint"]
+__all__ = ["EVERYTHING", "Aspect", "Dependencies", "Footprint"]
 
-_Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
-_Resource: TypeAlias = tuple[_Aspect, str | None]
+Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
+_Resource: TypeAlias = tuple[Aspect, str | None]
 """None stands for every name. A "type" is the set of the relationships of that type."""
 
 _PROPERTIES: Final[frozenset[_Resource]] = frozenset(
@@ -43,7 +43,7 @@ _PROPERTIES: Final[frozenset[_Resource]] = frozenset(
 _CONTENT: Final[frozenset[_Resource]] = frozenset((*_PROPERTIES, ("label", None)))
 _EXISTENCE: Final[_Resource] = ("existence", None)
 """Only ``DELETE`` writes it."""
-_EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
+EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
 _IGNORING_CONTENT: Final = frozenset(
     ("coalesce", "collect", "count", "elementid", "endnode", "head", "id", "last", "length")
 ) | {"nodes", "range", "relationships", "reverse", "size", "startnode", "tail", "type"}
@@ -159,7 +159,7 @@ class Dependencies:
 
     def has_stable_list(self, foreach: bound_tree.Foreach) -> bool:
         """Return True if the lists of all rows may be evaluated before the first write."""
-        return _commute([self._of_values([foreach.source]), self._of_clauses(foreach.clauses)])
+        return _commute([self.of_values([foreach.source]), self._of_clauses(foreach.clauses)])
 
     def has_independent_items(self, foreach: bound_tree.Foreach) -> bool:
         """Return True if each clause of ``foreach`` may run for all items at once.
@@ -168,12 +168,17 @@ class Dependencies:
         """
         match foreach.clauses:
             case [bound_tree.Create() | bound_tree.Delete() as clause]:
-                return not self._of_values(expressions_of(clause)).is_serial
+                return not self.of_values(expressions_of(clause)).is_serial
         return len(foreach.clauses) == 1 or self.commute(foreach.clauses)
 
     def reads_graph(self, value: Expression | None) -> bool:
         """Return False only if no write can change the result of ``value``."""
-        return self._of_values([value]) != Footprint()
+        return self.of_values([value]) != Footprint()
+
+    def is_stable(self, argument: Expression, wanted: Kind) -> bool:
+        """Return True if no write can change an argument, or the map that an element becomes."""
+        may_convert = wanted & Kind.MAP and self._has_elements(argument)
+        return not (may_convert or self.reads_graph(argument))
 
     def independence(self, changes: Sequence[Change]) -> Independence | None:
         """Return the condition under which each change may run for all rows at once."""
@@ -235,7 +240,7 @@ class Dependencies:
         for it in maps:
             if not isinstance(it, tree.MapOf) or len({*it.keys}) < len(it.keys) or is_random(it):
                 return False
-        values, pattern = self._of_values(maps), self._of_graph(merge.graph)
+        values, pattern = self.of_values(maps), self._of_graph(merge.graph)
         merged = [Slot(it.slot) for it in elements]
         for change in (*merge.on_create, *merge.on_match):
             footprint = self._of_change(change)
@@ -325,17 +330,17 @@ class Dependencies:
             ):
                 nested = nested_in(values := expressions_of(clause))
                 has_lists = any(it.kind not in ("COUNT", "EXISTS") for it in nested)  # of any size
-                return replace(self._of_values(values), is_serial=has_lists)
+                return replace(self.of_values(values), is_serial=has_lists)
             case bound_tree.Foreach():
-                return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
+                return self.of_values([clause.source]).add(self._of_clauses(clause.clauses))
             case bound_tree.CallSubquery(query) if query.writes:
                 return self._of_clauses(operators_of(query))
             case bound_tree.CallSubquery(query):
                 return Footprint(is_serial=True).add(self._of_clauses(operators_of(query)))
             case bound_tree.Projection() | bound_tree.LoadCsv() | Deduplicate():
-                return Footprint(is_serial=True).add(self._of_values(expressions_of(clause)))
+                return Footprint(is_serial=True).add(self.of_values(expressions_of(clause)))
             case bound_tree.CallProcedure(procedure) if not procedure.writes:
-                reads = set() if procedure.reads_files else set(_EVERYTHING)
+                reads = set() if procedure.reads_files else set(EVERYTHING)
                 return Footprint(reads, sought={frozenset()} if reads else set(), is_serial=True)
             case (
                 bound_tree.Create()
@@ -350,12 +355,12 @@ class Dependencies:
     def _of_write(self, clause: bound_tree.Write | bound_tree.CallProcedure) -> Footprint:
         match clause:
             case bound_tree.Create(elements):
-                found = self._of_values(it.properties for it in elements)
+                found = self.of_values(it.properties for it in elements)
                 found.created = {frozenset(it.labels) for it in elements if isinstance(it, NewNode)}
                 found.writes = {("type", it.type) for it in elements if not isinstance(it, NewNode)}
                 for it in elements:
                     if it.dynamic:
-                        found.add(self._of_values(it.dynamic))
+                        found.add(self.of_values(it.dynamic))
                         found.writes.add(("label" if isinstance(it, NewNode) else "type", None))
                 return found
             case bound_tree.Update(changes):
@@ -364,14 +369,14 @@ class Dependencies:
                 actions = map(self._of_change, on_create + on_match)
                 return self._of_write(create).add(*actions, self._of_graph(graph))
             case bound_tree.Delete(targets) if all(isinstance(it, Slot) for it in targets):
-                return Footprint(writes=set(_EVERYTHING))
+                return Footprint(writes=set(EVERYTHING))
             case bound_tree.Delete() | bound_tree.CallProcedure():
-                return Footprint(set(_EVERYTHING), set(_EVERYTHING), is_serial=True)
+                return Footprint(set(EVERYTHING), set(EVERYTHING), is_serial=True)
             case _:
                 assert_never(clause)
 
     def _of_graph(self, graph: bound_tree.Graph) -> Footprint:
-        found = self._of_values(graph.conditions + graph.link_conditions)
+        found = self.of_values(graph.conditions + graph.link_conditions)
         labels: dict[int, set[str]] = {it: set() for it in graph.nodes if it in graph.declares}
         for condition in graph.conditions:
             match condition:
@@ -385,24 +390,24 @@ class Dependencies:
     def _of_change(self, change: Change) -> Footprint:
         match change:
             case SetLabels(subject, labels, _, dynamic):
-                found = self._of_values([subject, *dynamic])
+                found = self.of_values([subject, *dynamic])
                 found.writes = {("label", None)} if dynamic else {("label", it) for it in labels}
             case SetProperty(subject, key, value):
-                found = self._of_values([subject, key, value])
+                found = self.of_values([subject, key, value])
                 found.writes = self._of_element(subject, _name_in(key))
                 found.sets_untyped = (
                     isinstance(subject, Slot) and subject.index in self._untyped_items
                 )
             case SetProperties(subject, tree.MapOf(keys) as value, replace=False):
-                found = self._of_values([subject, value])
+                found = self.of_values([subject, value])
                 found.writes = set().union(*(self._of_element(subject, key) for key in keys))
             case SetProperties(subject, value):
-                found = self._of_values([subject, value])
+                found = self.of_values([subject, value])
                 found.reads |= self._properties(value, None)
                 found.writes = self._of_element(subject, None)
         return found
 
-    def _of_values(self, values: Iterable[Expression | None]) -> Footprint:
+    def of_values(self, values: Iterable[Expression | None]) -> Footprint:
         found = Footprint()
         for part in (part for value in values if value is not None for part in value.walk()):
             if isinstance(part, Nested):
@@ -417,7 +422,7 @@ class Dependencies:
         """A batched function reads the graph only through the elements among its arguments."""
         call = nested.batched_call
         if call is not None and not any(map(self._has_elements, call.arguments)):
-            return self._of_values(call.arguments)
+            return self.of_values(call.arguments)
         return Footprint(is_serial=True).add(self._of_clauses(operators_of(nested.query)))
 
     def _lookup(self, part: Expression) -> tuple[Expression, str | None] | None:

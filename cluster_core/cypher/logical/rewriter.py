@@ -20,6 +20,7 @@ from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context, Rule
 from cluster_core.cypher.logical.demand import Demand, demand_at_end
 from cluster_core.cypher.logical.fallibility import can_raise
+from cluster_core.cypher.logical.lazy_calls import make_calls_lazy
 from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query
 from cluster_core.cypher.logical.paging import stabilize_pages
 from cluster_core.cypher.logical.row_positions import add_row_positions
@@ -47,6 +48,7 @@ def rewrite(
         unsorted = UnsortedLists(query, info.order.unsorted)
         info.unsorted_result = unsorted.result
         add_row_positions(query, info, known, unsorted)
+    make_calls_lazy(query, info)
     _count_uses(query, info)
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final, cast
 
 from cluster_core.cypher.planner.plan_builder import Statement
 from cluster_core.cypher.runtime.operators import calls, expand, merge, rows, scans, updates
+from cluster_core.cypher.runtime.operators.procedure_calls import ProcedureCall, ProcedureLookup
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
 
 __all__ = ["prefetch_plan"]
@@ -19,7 +20,14 @@ __all__ = ["prefetch_plan"]
 _LOOKUPS: Final = (scans.Seek, expand.Connect)
 _ROW_OPERATORS: Final = (rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind)
 _WRITES: Final = (updates.Write, updates.Delete)
-_NESTING: Final = (merge.Merge, merge.KeyedMerge, calls.Apply, calls.ApplyWrites, calls.Union)
+_NESTING: Final = (
+    merge.Merge,
+    merge.KeyedMerge,
+    calls.Apply,
+    calls.ApplyWrites,
+    calls.Choose,
+    calls.Union,
+)
 
 
 def prefetch_plan(pipeline: Pipeline, statement: Statement) -> Pipeline:
@@ -30,11 +38,17 @@ def prefetch_plan(pipeline: Pipeline, statement: Statement) -> Pipeline:
 def _reads_of(pipeline: Pipeline, statement: Statement) -> tuple[list[Operator], int, bool]:
     """Return the reads, their number up to the last lookup, and True if none is left out."""
     plan: list[Operator] = []
-    needed = 0
+    needed, has_called = 0, False
     for operator in pipeline:
         if operator.stage in _LOOKUPS:
             plan.append(operator)
             needed = len(plan)
+        elif operator.stage is ProcedureCall and (procedure := _arguments(operator)[0]).writes:
+            lookup = partial(ProcedureLookup, *_arguments(operator))
+            plan.append(replace(operator, stage=ProcedureLookup, open=lookup))
+            needed, has_called = len(plan) if procedure.prefetch else needed, True
+        elif operator.stage is rows.Filter and has_called:
+            continue  # it may test what the call writes
         elif operator.stage in _ROW_OPERATORS or _is_constant_scan(operator):
             plan.append(operator)
         elif operator.stage in _NESTING:
@@ -50,8 +64,12 @@ def _reads_of(pipeline: Pipeline, statement: Statement) -> tuple[list[Operator],
     return plan, needed, True
 
 
+def _arguments(operator: Operator) -> tuple[Any, ...]:
+    return cast("partial[Any]", operator.open).args
+
+
 def _is_constant_scan(operator: Operator) -> bool:
     if operator.stage is not scans.Scan:
         return False
-    spec: scans.ScanSpec = cast("partial[Any]", operator.open).args[1]
+    spec: scans.ScanSpec = _arguments(operator)[1]
     return not any(it.per_row for it in spec.conditions)

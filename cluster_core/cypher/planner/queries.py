@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import starmap
 from typing import Any, Final, assert_never
 
 from cluster_core.cypher.binder import bound_tree
@@ -15,9 +16,11 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import end_references, is_pure, is_repeatable, slots_read
 from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.early_reads import subjects_in
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.operators import Deduplicate
+from cluster_core.cypher.logical.procedure_effects import is_declared_eager
 from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -53,12 +56,14 @@ from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
 from cluster_core.cypher.runtime.operators.row_order import RowOrder
+from cluster_core.cypher.runtime.operators.scans import Seek
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.uncorrelated import SharedSubplan, SharedValue
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
 
+_STATELESS: Final = (ProcedureCall, rows.Filter, rows.Project, rows.Unwind, Seek, calls.Apply)
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
@@ -439,6 +444,12 @@ def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
 
 
 def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Demand) -> None:
+    if call.is_call_loop:
+        _call_loop(call.query.branches[0], builder)
+        return
+    if call.choice is not None:
+        _choice(call.choice, call.query.branches, builder)
+        return
     if call.is_inline:  # an empty branch only supplies the rows that the others deduplicate
         branches = [branch for branch in call.query.branches if branch or builder.may_deduplicate]
         _query(replace(call.query, branches=branches), builder, demand)
@@ -462,9 +473,36 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Deman
         builder.add("InTransactions", "", stage)
 
 
+def _choice(
+    test: bound_tree.NameTest, branches: list[list[bound_tree.Clause]], builder: PlanBuilder
+) -> None:
+    passed, failed = plans = builder.branch(), builder.branch()
+    for clauses, plan in zip(branches, plans, strict=True):
+        plan.gets_batches, plan.feeds_writes = builder.gets_batches, builder.feeds_writes
+        _clauses(clauses, plan, Demand())
+    values = [evaluator_of(value, builder) for value in test.values]
+    stage = partial(calls.Choose, values, test.names, passed.operators, failed.operators)
+    builder.rows = passed.rows
+    builder.add("Choose", ", ".join(sorted(test.names)), stage)
+
+
+def _call_loop(clauses: list[bound_tree.Clause], builder: PlanBuilder) -> None:
+    """One pipeline serves all rows, unless a stage blocks or could keep what it has read."""
+    inner = builder.branch()
+    inner.feeds_writes = builder.feeds_writes
+    _clauses(clauses, inner, Demand())
+    together = all(operator.stage in _STATELESS for operator in inner.operators)
+    lookups = prefetch_plan(inner.operators, inner.statement)
+    if together and len(lookups) == 1:  # the call gets whole batches, and prefetches itself
+        lookups = ()
+    subplan = replace(inner.subplan(), together=together)
+    application = calls.Application(subplan, True, prefetch=lookups)
+    builder.add("Apply", "", partial(calls.ApplyWrites, application, subjects_in(clauses)))
+
+
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     procedure, builder.statement.has_order = call.procedure, True
-    is_eager = procedure.writes and not procedure.in_transactions
+    is_eager = procedure.writes and not (procedure.in_transactions or call.streams)
     wrapped = is_eager or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]
@@ -479,14 +517,21 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         inner.rows *= LIST_ITEMS if procedure.gives else 1
     operator = CallInTransactions if procedure.in_transactions else ProcedureCall
     stage: partial[Any] = partial(operator, procedure, arguments, call.yields)
+    if procedure.writes and procedure.prefetch is not None:
+        pairs = zip(call.arguments, procedure.takes.values(), strict=False)
+        is_stable = all(starmap(builder.statement.dependencies.is_stable, pairs))
+        stage = partial(stage, has_stable_arguments=is_stable)
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
-    if call.where is not None:
+    filters_last = is_declared_eager(call) and not call.optional
+    if call.where is not None and not filters_last:
         plan_filter([call.where], inner)
     if is_eager:
         application = calls.Application(inner.subplan(), True, call.optional)
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     elif wrapped:
         _apply("Optional", inner, builder, call)
+    if call.where is not None and filters_last:
+        plan_filter([call.where], builder)
 
 
 def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:

@@ -142,8 +142,11 @@ class Procedure:
     """The values of the ``optional`` arguments. Without them the body gets fewer arguments."""
     takes_invocation: bool = False
     """The body takes an :class:`Invocation` instead of the store."""
-    prefetch: Callable[[Store, list[list[Datum]]], Awaitable[None]] | None = None
-    """Gets the arguments of a batch of calls first, so that the store caches their lookups."""
+    prefetch: Callable[[Store, list[list[Datum]]], Awaitable[dict[int, Datum] | None]] | None = None
+    """Gets the arguments of a batch of calls first, so that the store caches their lookups.
+
+    It may predict the last output of some calls, by their index, for the lookups that follow.
+    """
     batch_body: Callable[..., AsyncGenerator[list[Datum], None]] | None = None
     """For a plugin's function, which reads only its arguments. Takes an :class:`Invocation` and
     rows of arguments, and yields their values in pages."""

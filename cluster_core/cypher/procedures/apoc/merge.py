@@ -51,13 +51,16 @@ async def _node(
     return [[node] for node in matches]
 
 
-async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> None:
-    wanted: dict[tuple[tuple[str, ...], tuple[str, ...]], list[list[Datum]]] = {}
-    for given, identity, *_ in calls:
+async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> dict[int, Datum]:
+    wanted: dict[tuple[tuple[str, ...], tuple[str, ...]], dict[int, list[Datum]]] = {}
+    for index, (given, identity, *_) in enumerate(calls):
         labels, names = _lookup(given, identity)
-        wanted.setdefault((labels, names), []).append([identity[name] for name in names])
+        wanted.setdefault((labels, names), {})[index] = [identity[name] for name in names]
+    found: dict[int, Datum] = {}
     for (labels, names), values in wanted.items():
-        await store.seek(labels, names, values)
+        matches = await store.seek(labels, names, list(values.values()))
+        found |= {index: nodes[0] for index, nodes in zip(values, matches, strict=True) if nodes}
+    return found
 
 
 async def _relationship(call: Invocation, *arguments: Datum) -> Records:
@@ -134,5 +137,5 @@ _PLAIN: Final = (
 TABLE: Final = tuple(
     replace(procedure, name=procedure.name + suffix)
     for procedure in (*_PLAIN, *map(_with_statistics, _PLAIN, (_node, _relationship)))
-    for suffix in ("", ".eager")  # every procedure that writes is eager
+    for suffix in ("", ".eager")  # see logical/procedure_effects.py
 )

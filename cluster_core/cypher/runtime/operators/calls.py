@@ -6,10 +6,11 @@ fewer input rows.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from typing import Final
 
 import numpy as np
@@ -17,11 +18,13 @@ import numpy as np
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Rows
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.operators.updates import OrderedStage
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BatchStage,
+    BlockingStage,
     Pipeline,
     Subplan,
     batched,
@@ -118,12 +121,15 @@ class Apply(BatchStage):
 @dataclass
 class ApplyWrites(OrderedStage):
     application: Application
+    preloaded: Sequence[int] = ()
+    """The slots whose elements the subplan would otherwise load one by one."""
 
     async def finish(self) -> Batches:
         self.restore_order()
         results: Rows = []
         with self.lending():
             for rows in batched(self.rows):
+                await self.run.load(row[slot] for slot in self.preloaded for row in rows)
                 results += await self.applied(rows)
         for batch in batched(results):
             yield batch
@@ -136,6 +142,36 @@ class ApplyWrites(OrderedStage):
                 if self.application.returns:
                     await self.count(some)
         return results
+
+
+@dataclass
+class Choose(BlockingStage):
+    """Runs all rows through one of two pipelines, by a ``NameTest``."""
+
+    values: list[Evaluator]
+    names: frozenset[str]
+    passed: Pipeline
+    failed: Pipeline
+
+    async def finish(self) -> Batches:
+        if not self.rows:
+            return
+        pipeline = self.passed if await self._passes() else self.failed
+        self.release()  # the first stage of either pipeline counts the rows again
+        async with aclosing(flow_batches(pipeline, self.run, RowBatch(self.rows))) as outputs:
+            async for output in outputs:
+                yield output
+
+    async def _passes(self) -> bool:
+        run, passing = self.run, self.run.passing_bytes
+        for rows, evaluator in product(batched(self.rows), self.values):
+            for value in await evaluator.outcomes(run, rows):
+                given = value if type(value) in (list, dict) else [] if value is None else [value]
+                if any(type(name) is not str or name in self.names for name in given):
+                    return False
+                await run.spend(1 + len(given) // 8)
+            run.passing_bytes = passing
+        return True
 
 
 @dataclass

@@ -34,7 +34,13 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import KINDS, Datum, Element, kind_of
 from cluster_core.errors import TooLarge
 
-__all__ = ["BatchedFunction", "CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
+__all__ = [
+    "BatchedFunction",
+    "CallInTransactions",
+    "ProcedureCall",
+    "ProcedureInvocation",
+    "ProcedureLookup",
+]
 
 _READING: Final = frozenset(("match", "read"))
 """Without a read policy, each of these implies the other."""
@@ -143,23 +149,28 @@ class ProcedureCall(Stage):
     procedure: Procedure
     arguments: list[Evaluator]
     yields: list[tuple[int, int]]
+    has_stable_arguments: bool = False
+    """No write can change them, so the calls use those of the prefetch."""
 
     def __post_init__(self) -> None:
         outputs = [*self.procedure.gives, POSITION]
         self._yielded = frozenset(outputs[index] for _, index in self.yields)
 
     async def feed(self, rows: Rows) -> Batches:
-        await self._prefetch(rows)
-        for row in rows:
-            async with aclosing(self.outputs(row)) as outputs:
+        calls, _ = await self._prefetch(rows)
+        for index, row in enumerate(rows):
+            async with aclosing(self.outputs(row, calls.get(index))) as outputs:
                 async for output in outputs:
                     yield output
 
-    async def outputs(self, row: Row) -> AsyncGenerator[Rows | ColumnBatch, None]:
+    async def outputs(
+        self, row: Row, arguments: list[Datum] | None = None
+    ) -> AsyncGenerator[Rows | ColumnBatch, None]:
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
-        given = [await argument.value(run, row) for argument in self.arguments]
-        arguments = await _coerced(run, self.procedure, given)
+        if arguments is None:
+            given = [await argument.value(run, row) for argument in self.arguments]
+            arguments = await _coerced(run, self.procedure, given)
         invocation, with_arguments = (
             ProcedureInvocation(run, self.procedure, self._yielded),
             run.passing_bytes,
@@ -197,20 +208,26 @@ class ProcedureCall(Stage):
             async for page in output:
                 yield page
 
-    async def _prefetch(self, rows: Rows) -> None:
+    async def _prefetch(self, rows: Rows) -> tuple[dict[int, list[Datum]], dict[int, Datum]]:
+        """Return the arguments and the predicted outputs of some rows, by their index."""
+        calls: dict[int, list[Datum]] = {}
+        outputs: dict[int, Datum] = {}
         if self.procedure.prefetch is None or len(rows) == 1:
-            return
+            return calls, outputs
         passing = self.run.passing_bytes
         with suppress(CypherError):  # raised again when the failing row really runs
             columns = [await it.column(self.run, rows) for it in self.arguments]
-            given = zip(*columns, strict=True)
-            calls = [
-                await _coerced(self.run, self.procedure, arguments)
-                for arguments in given
+            calls = {
+                index: await _coerced(self.run, self.procedure, arguments)
+                for index, arguments in enumerate(zip(*columns, strict=True))
                 if _work_of(arguments) <= _PREFETCHED_WORK_MAX
-            ]
-            await self.procedure.prefetch(self.run.store, calls)
+            }
+            if found := await self.procedure.prefetch(self.run.store, list(calls.values())):
+                outputs = {index: found.get(place) for place, index in enumerate(calls)}
+        if self.has_stable_arguments:
+            return calls, outputs
         self.run.passing_bytes = passing
+        return {}, outputs
 
     def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
         batch = ColumnBatch.filled(row, len(page.nodes))
@@ -229,6 +246,19 @@ class ProcedureCall(Stage):
                 run.take(passing=run.handle(value))
         await run.spend(2)
         return copy
+
+
+@dataclass
+class ProcedureLookup(ProcedureCall):
+    """Stands for a call in a prefetch plan. An output that is not predicted stays null."""
+
+    async def feed(self, rows: Rows) -> Batches:
+        _, outputs = await self._prefetch(rows)
+        for slot, output in self.yields:
+            if output == len(self.procedure.gives) - 1:
+                for index, value in outputs.items():
+                    rows[index][slot] = value
+        yield rows
 
 
 @dataclass(frozen=True, slots=True)

@@ -77,7 +77,7 @@ async def test_writes_belong_to_the_callers_statement(town):
     with pytest.raises(CypherError, match="zero"):
         await rows_of(town, f"{statement}, 1 / (t.n - 3)")
     result = await town.execute_cypher(statement)
-    assert (result.rows, result.effects.nodes_created) == ([[3, True]], 1)
+    assert (result.rows, result.effects.nodes_created) == ([[1, True], [3, True]], 1)
 
 
 async def test_elements_of_an_inner_read_can_be_changed(town):

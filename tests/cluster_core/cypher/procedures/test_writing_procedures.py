@@ -90,7 +90,7 @@ async def test_each_merge_sees_the_earlier_rows_and_statements(node):
         CALL apoc.merge.relationship(a, 'R', $identity, {n: 1}, b, {n: 2}) YIELD rel FINISH"""
     found = "MATCH (a)-[r]->() RETURN a.id, a.seen, r.k, r.n ORDER BY a.id, r.k"
     await rows_of(node, statement, identity={"k": 1})
-    assert await rows_of(node, found) == [[1, True, 1, 2], [2, None, 1, 1]]
+    assert await rows_of(node, found) == [[1, True, 1, 2], [2, True, 1, 1]]
     await rows_of(node, statement, identity={})
     assert await rows_of(node, found) == [[1, True, 1, 2], [2, True, 1, 2]]
     await rows_of(node, statement, identity={"k": 2})

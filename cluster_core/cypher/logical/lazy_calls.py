@@ -1,0 +1,371 @@
+"""Lazy procedure calls: a row is read before the call for the next row changes the graph.
+
+Neo4j's planner does not know what a procedure writes, and puts no ``Eager`` after it. A row thus
+passes through the following clauses before the next call, up to a barrier that has another cause.
+Those clauses are the call's *window*. In this one, the first row with a key sees ``new`` as true::
+
+    UNWIND $keys AS key
+    CALL apoc.merge.node(['Item'], {key: key}, {new: true}, {new: false}) YIELD node
+    CREATE (:Entry {new: node.new})
+
+Running a whole window row by row would be slow, so it has two parts:
+
+1. The *loop* becomes a subquery. It has the call, and ends with a projection of what the rest
+   reads from its elements, here ``node.new`` (``early_reads.py``).
+2. The rest runs in batches. A clause joins the loop only if it may see the calls in another way:
+   by a pattern, in a procedure, or in a property that it also writes.
+
+Labels, types and keys that the call gets as data could be any. If the loop is shorter without them,
+the plan has both forms of the window, and chooses by the names in its rows.
+
+This runs after ``row_positions.py``, so it changes no write group, and a loop never splits one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from inspect import isasyncgenfunction
+from itertools import chain
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import (
+    CallProcedure,
+    CallSubquery,
+    Clause,
+    Create,
+    Deduplicate,
+    Delete,
+    Filter,
+    Foreach,
+    LoadCsv,
+    Match,
+    Merge,
+    NameTest,
+    Projection,
+    Query,
+    Unwind,
+    Update,
+)
+from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.analysis import (
+    DISTANCE_MAX,
+    children,
+    expressions_of,
+    is_volatile,
+    nested_in,
+    operators_of,
+    slots_bound,
+    slots_read,
+    writes,
+)
+from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
+from cluster_core.cypher.logical.early_reads import EarlyReads, subject_of, with_reads
+from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
+from cluster_core.cypher.values import Kind
+
+__all__ = ["make_calls_lazy"]
+
+_ROW_PRESERVING: Final = (Filter, Projection, Deduplicate, Create, Update, Delete, Foreach)
+"""These never make several rows of one."""
+
+
+def make_calls_lazy(query: Query, info: StatementInfo) -> None:
+    """Rewrite a statement and its subqueries in place."""
+    if query.writes and any(procedure.writes for procedure in info.procedures):
+        clauses = operators_of(query)
+        parts = chain.from_iterable(map(_parts, clauses))
+        deletes = _effects(clauses).deletes or any(isinstance(part, Delete) for part in parts)
+        _Rewriter(info, Dependencies(query, info), deletes).rewrite(query)
+
+
+@dataclass(frozen=True, slots=True)
+class _Rewriter:
+    info: StatementInfo
+    dependencies: Dependencies
+    deletes: bool
+    """The statement may delete an element, so an early read of it could fail."""
+    may_choose: bool = True
+    """False within a choice, since each one doubles the plan."""
+
+    def rewrite(self, query: Query) -> None:
+        for branch in query.branches:
+            for clause in branch:
+                if isinstance(clause, CallSubquery) and clause.query.writes:
+                    self.rewrite(clause.query)
+            self.rewrite_branch(branch)
+
+    def rewrite_branch(self, branch: list[Clause]) -> None:
+        has_many_rows = False
+        for start, clause in enumerate(branch):  # only later clauses move
+            if has_many_rows and _calls_in(clause) and not _is_eager(clause):
+                end = self._window_end(branch, start)
+                self._rewrite_window(branch, start, end)
+            has_many_rows |= not isinstance(clause, _ROW_PRESERVING)
+
+    def _window_end(self, branch: list[Clause], start: int) -> int:
+        """Return the index of the first clause before which Neo4j may have a barrier.
+
+        It puts one where it expects the fewest rows. For a conflict with a clause before the call,
+        that is before the call too, unless a selective filter follows. An untyped variable could be
+        an element, so its use conflicts with a creation.
+        """
+        earlier = self._of_clauses(branch[max(0, start - DISTANCE_MAX) : start])
+        window = Footprint()
+        is_narrowed = is_untyped = has_created = False
+        for index, clause in enumerate(branch[start : start + DISTANCE_MAX], start):
+            own = self._of_clauses([clause])
+            creates = any(isinstance(part, Create | Merge) for part in _parts(clause))
+            has_written = bool(window.writes or window.created)
+            if index > start and (
+                _is_eager(clause)
+                or _conflict(window, own)
+                or (is_narrowed and (creates or _conflict(earlier, own)))
+                or (is_untyped and creates)
+                or (has_created and own.map_keys)
+                or (has_written and isinstance(clause, Match | Unwind | CallProcedure))
+            ):
+                return index
+            window.add(own)
+            has_created |= creates
+            is_narrowed |= _is_selective(clause)
+            is_untyped |= isinstance(clause, Projection) and any(
+                self.info.kinds[slot] is Kind.ANY for slot, _ in clause.computed
+            )
+        return min(len(branch), start + DISTANCE_MAX)
+
+    def _rewrite_window(self, branch: list[Clause], start: int, end: int) -> None:
+        window: list[Clause] = [
+            clause for clause in branch[start:end] if not isinstance(clause, Deduplicate)
+        ]
+        rest = branch[end:]
+        if rest and isinstance(barrier := rest[0], Projection):
+            inputs = EarlyReads(self.info)
+            remainder = inputs.split(barrier, self.dependencies.reads_graph)
+            if inputs.values and not _conflict(
+                self._of_clauses(window), self._of_clauses([Projection(inputs.values)])
+            ):
+                window.append(Projection(inputs.values))
+                rest[0] = remainder
+        size = self._loop_size(window, rest)
+        if (clauses := self._with_loop(window, size)) is not None:
+            choice = self._choice(window, rest, clauses, size) if self.may_choose else None
+            branch[start:] = [choice, *rest] if choice else clauses + rest
+
+    def _choice(
+        self, window: list[Clause], rest: list[Clause], general: list[Clause], general_size: int
+    ) -> CallSubquery | None:
+        """Offer a shorter loop for rows whose computed names are none that the window reads."""
+        watched: set[str] = set()
+        if (size := self._loop_size(window, rest, watched)) >= general_size:
+            return None
+        values: list[Expression] = []
+        bound = {slot for clause in window for part in _parts(clause) for slot in slots_bound(part)}
+        for call in chain.from_iterable(map(_calls_in, window[:size])):
+            if (names := computed_names(call)) is None:
+                return None
+            values += names
+        for value in values:
+            if (
+                slots_of(value) & bound
+                or is_volatile(value)
+                or self.dependencies.reads_graph(value)
+            ):
+                return None
+        branches = [self._with_loop(window, size) or window, general]
+        for branch in branches:
+            replace(self, may_choose=False).rewrite_branch(branch)
+        query = Query(branches, False, _columns(window), True)
+        return CallSubquery(query, False, None, choice=NameTest(values, frozenset(watched)))
+
+    def _with_loop(self, window: list[Clause], size: int) -> list[Clause] | None:
+        """Return None if no clause can tell that the calls are eager."""
+        loop, reads = window[:size], EarlyReads(self.info)
+        batched = [
+            with_reads(window[index], partial(self._moved, window[: index + 1], size, reads))
+            for index in range(size, len(window))
+        ]
+        loop += [Projection(reads.values)] if reads.values else []
+        if len(loop) == 1:
+            return None
+        for clause in (*loop, *batched):
+            if isinstance(clause, Match):
+                clause.graph.live = None  # rows with the same elements are no longer duplicates
+        return [self._subquery(loop), *batched]
+
+    def _loop_size(
+        self, window: list[Clause], rest: list[Clause], watched: set[str] | None = None
+    ) -> int:
+        size, is_needed = 1, False
+        for index, clause in enumerate(window[1:], 1):
+            if isinstance(clause, Projection) and not clause.is_map:
+                break  # it counts rows
+            is_needed = is_needed or self._sees_calls(window[: index + 1], size, watched)
+            inside, outside = window[: index + 1], window[index + 1 :] + rest
+            if is_needed and _groups(inside).isdisjoint(_groups(outside)):
+                size, is_needed = index + 1, False
+        return size
+
+    def _sees_calls(self, clauses: list[Clause], size: int, watched: set[str] | None) -> bool:
+        """Return True if the last clause must join the loop of the first ``size`` ones.
+
+        With ``watched``, assume that no computed name is one that it reads, and add those there.
+        """
+        effects = _effects(clauses[:size])
+        unrelated = {slot for clause in clauses[1:] for slot in _unrelated_nodes(clause, effects)}
+
+        def blanked(read: Expression) -> Expression:
+            is_settled = subject_of(read) in unrelated and not isinstance(read, tree.HasLabels)
+            return Constant(None) if is_settled or self._may_move(clauses, size, read) else read
+
+        own = self._of_clauses([with_reads(clause := clauses[-1], blanked)])
+        if not any(map(_seeks_lone_node, _parts(clause))):
+            own.sought.clear()  # a new node has no relationship to be found by
+        for part in _parts(clause):
+            if isinstance(part, CallProcedure) and not part.procedure.writes:
+                own.add(self.dependencies.of_clause(part))
+        if any(name is not None for _, name in own.writes & effects.reads):
+            return True  # it changes the key of a later call
+        if watched is not None:
+            for aspect, name in own.reads - effects.writes:
+                if name is not None and (aspect, None) in effects.writes:
+                    own.reads.remove((aspect, name))
+                    watched.add(name)
+        calls = _effects([clause])
+        return effects.is_seen_by(own) or effects.affects(calls) or calls.affects(effects)
+
+    def _may_move(self, clauses: list[Clause], size: int, read: Expression) -> bool:
+        """Return True if a ``read`` of the last clause is the same at the end of the loop."""
+        slot, skipped = subject_of(read), clauses[size:]
+        if slot is None or self.info.kinds[slot] not in (Kind.NODE, Kind.RELATIONSHIP):
+            return False
+        if slot not in slots_read(clauses[-1]) or any(
+            slot in slots_bound(clause) for clause in skipped
+        ):
+            return False
+        changes = self._of_clauses(skipped).add(_effects(skipped))
+        is_yielded = any(slot in slots_bound(clause) for clause in clauses[:size] if writes(clause))
+        may_be_deleted = _effects(clauses[:size]).deletes if is_yielded else self.deletes
+        return not (may_be_deleted or changes.is_seen_by(self.dependencies.of_values([read])))
+
+    def _moved(
+        self, clauses: list[Clause], size: int, reads: EarlyReads, read: Expression
+    ) -> Expression:
+        is_changed = _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read]))
+        return reads.add(read) if is_changed and self._may_move(clauses, size, read) else read
+
+    def _subquery(self, loop: list[Clause]) -> CallSubquery:
+        """A call streams its rows, unless it could write beneath an open scan."""
+        for index, clause in enumerate(loop):
+            if isinstance(clause, CallProcedure) and clause.procedure.writes:
+                loop[index] = replace(clause, streams=not clause.optional)
+                if not isasyncgenfunction(clause.procedure.body):
+                    continue
+            if not isinstance(clause, Filter | Projection | Unwind):
+                replace(self, may_choose=False).rewrite_branch(inner := loop[index + 1 :])
+                loop[index + 1 :] = inner
+                break
+        return CallSubquery(
+            Query([loop], False, _columns(loop), True), False, None, is_call_loop=True
+        )
+
+    def _of_clauses(self, clauses: Sequence[Clause]) -> Footprint:
+        """Return the footprint without what procedures do, which is all that Neo4j knows."""
+        found = Footprint()
+        for clause in clauses:
+            if isinstance(clause, CallProcedure | CallSubquery):
+                found.add(self.dependencies.of_values(expressions_of(clause)))
+                found.add(self._of_clauses(children(clause)))
+            else:
+                found.add(self.dependencies.of_clause(clause))
+        return found
+
+
+def _parts(clause: Clause) -> Iterator[Clause]:
+    """Yield a clause and those in it, at any depth."""
+    yield clause
+    for child in children(clause):
+        yield from _parts(child)
+    for nested in nested_in(expressions_of(clause)):
+        for child in operators_of(nested.query) if nested.batched_call is None else ():
+            yield from _parts(child)
+
+
+def _calls_in(clause: Clause) -> list[CallProcedure]:
+    return [part for part in _parts(clause) if isinstance(part, CallProcedure) and writes(part)]
+
+
+def _effects(clauses: Sequence[Clause]) -> Footprint:
+    return Footprint().add(*(effects_of(call) for clause in clauses for call in _calls_in(clause)))
+
+
+def _columns(clauses: Sequence[Clause]) -> dict[str, int]:
+    return {str(slot): slot for clause in clauses for slot in sorted(slots_bound(clause))}
+
+
+def _groups(clauses: Sequence[Clause]) -> set[int]:
+    return {clause.group.key for clause in clauses if clause.group}
+
+
+def _conflict(first: Footprint, second: Footprint) -> bool:
+    return first.seems_seen_by(second) or second.seems_seen_by(first)
+
+
+def _is_eager(clause: Clause) -> bool:
+    """``LIMIT`` counts, since Neo4j exhausts its input before it passes on the last row."""
+    match clause:
+        case Projection():
+            return clause.is_grouping or bool(clause.order) or clause.limit is not None
+        case CallProcedure(procedure):
+            return procedure.reads_files or (procedure.writes and not is_lazy(clause))
+        case CallSubquery() if clause.batching is not None or clause.is_inline:
+            return True
+    return any(
+        isinstance(part, Delete | LoadCsv)
+        or (isinstance(part, CallProcedure) and part.procedure.in_transactions)
+        for part in _parts(clause)
+    )
+
+
+def _is_selective(clause: Clause) -> bool:
+    """Return True if Neo4j may expect few rows to pass, unlike for a lone inequality."""
+    conditions: Sequence[Expression | None] = ()
+    match clause:
+        case Filter():
+            conditions = clause.conditions
+        case CallProcedure():
+            conditions = [clause.where]
+    match conditions:
+        case [] | [None] | [tree.Unary(operator="IS NOT NULL")]:
+            return False
+        case [tree.Binary(operator="<" | "<=" | ">" | ">=" | "<>")]:
+            return False
+    return True
+
+
+def _seeks_lone_node(clause: Clause) -> bool:
+    if not isinstance(clause, Match | Merge):
+        return False
+    graph = clause.graph
+    ends = {end for link in graph.links if not link.length for end in (link.left, link.right)}
+    return bool(graph.declares.intersection(graph.nodes) - ends)
+
+
+def _unrelated_nodes(clause: Clause, effects: Footprint) -> Iterator[int]:
+    """Yield the nodes that a pattern finds by other labels than those that the calls merge.
+
+    They are taken for other nodes. Otherwise a map with unknown keys would make every lookup run
+    row by row.
+    """
+    is_vague = ("node property", None) in effects.writes and effects.sought and all(effects.sought)
+    if is_vague and isinstance(clause, Match | Merge):
+        merged = frozenset[str]().union(*effects.sought)
+        for condition in clause.graph.conditions:
+            match condition:
+                case tree.HasLabels(Slot(slot), labels) if slot in clause.graph.declares:
+                    if (names := labels.names("all")) and merged.isdisjoint(names):
+                        yield slot

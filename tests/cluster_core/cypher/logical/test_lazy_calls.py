@@ -1,0 +1,91 @@
+"""Tests of what a row sees after a procedure that writes."""
+
+from __future__ import annotations
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.cypher.runtime.operators.updates import Write
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+ROWS = "UNWIND range(1, $count) AS i"
+LITERAL = (
+    "CALL apoc.merge.node(['T'], {k: i % 2}, {v: i, new: true}, {v: i, new: false}) YIELD node AS n"
+)
+COMPUTED = LITERAL.replace("'T'", "$label").replace(
+    "{v: i, new: false}", "head([{v: i, new: false}])"
+)
+AFTERWARDS = "WITH count(*) AS rows MATCH"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def server():
+    async with single_node(ClusterConfig(partition_count=2)) as running:
+        yield running
+
+
+async def column(server, clauses, count=3):
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    rows = await rows_of(server, f"{ROWS} {clauses}", count=count, label="T")
+    return sorted(value for (value,) in rows)
+
+
+def calls_of(monkeypatch, owner, name):
+    calls, method = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *given: calls.append(given) or method(*given))
+    return calls
+
+
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        ("RETURN n.v", [1, 2, 3]),
+        ("RETURN sum(n.v)", [6]),
+        ("RETURN n.v ORDER BY n.v", [1, 2, 3]),
+        ("WITH * WHERE n.new CREATE (:P) RETURN i", [1, 2]),
+        ("MATCH (t:T) RETURN i", [1, 2, 2, 3, 3]),
+        ("RETURN COUNT { (:T) }", [1, 2, 2]),
+        (f"CREATE (:P {{w: n.v}}) {AFTERWARDS} (p:P) RETURN p.w", [1, 2, 3]),
+        (f"SET n.v = n.v * 10 {AFTERWARDS} (t:T) RETURN t.v", [20, 30]),
+        ("CALL apoc.atomic.add(n, 'v', 10) YIELD newValue RETURN newValue", [11, 12, 13]),
+        ("CALL apoc.merge.node(['T'], {k: 0}) YIELD node RETURN n.new", [False, False, True]),
+        ("RETURN n.v ORDER BY i", [2, 3, 3]),
+        (f"WITH * WHERE n.new MERGE (:P {{w: n.v}}) {AFTERWARDS} (p:P) RETURN p.w", [2, 3]),
+        ("SET n.w = i RETURN n.v + n.w", [4, 6, 6]),
+    ],
+)
+async def test_a_row_sees_later_calls_only_after_a_barrier(server, clauses, expected):
+    for call in (LITERAL, COMPUTED, f"CALL (i) {{ {LITERAL} RETURN n }}"):
+        assert await column(server, f"{call} {clauses}") == expected, call
+
+
+async def test_the_eager_form_ends_before_its_filter(server):
+    eager = LITERAL.replace("node(", "node.eager(")
+    assert await column(server, f"{eager} WHERE n.new RETURN i") == [2]
+
+
+async def test_a_deleted_element_is_not_read_early(server):
+    clauses = f"CREATE (x) DELETE x WITH * {LITERAL} RETURN CASE WHEN i < 0 THEN x.v ELSE n.v END"
+    assert await column(server, clauses) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("call", [LITERAL, COMPUTED])
+async def test_a_write_that_cannot_affect_the_calls_runs_once_for_all_rows(
+    server, call, monkeypatch
+):
+    writes = calls_of(monkeypatch, Write, "finish")
+    await column(server, f"{call} SET n.total = coalesce(n.total, 0) + n.v", count=1100)
+    assert len(writes) == 1
+    assert await value_of(server, "MATCH (t:T) RETURN sum(t.total)") == sum(range(1101))
+
+
+async def test_the_lookups_of_a_later_call_are_prefetched(server, monkeypatch):
+    lookups = calls_of(monkeypatch, WriteOverlay, "_seek")
+    second = "CALL apoc.merge.node(['T'], {k: -i}) YIELD node RETURN count(*)"
+    assert await column(server, f"{LITERAL} WITH * WHERE n.v > 0 {second}", count=50) == [50]
+    assert len(lookups) == 2
