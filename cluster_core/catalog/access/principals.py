@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from hmac import compare_digest
 from typing import Final
@@ -16,6 +16,7 @@ from cluster_core.catalog.credentials import (
     Credentials,
     Role,
     User,
+    UserRole,
     id_of,
 )
 from cluster_core.common.security.principals import (
@@ -135,18 +136,22 @@ class Principals:
         if len(self._of_tokens) >= _TOKENS_MAX:
             self._of_tokens.clear()
         principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
-        if token.omits_groups and self._may_evade_denial(principal, token):
-            return None
+        if token.omits_groups:
+            roles = [self.roles[PUBLIC], *self._possible_denials(token)]
+            found = effective(roles, DEFAULT_HOME, is_admin=False)
+            principal = replace(principal, privileges=found.privileges, policies=found.policies)
         self._of_tokens[token] = principal
         return principal
 
-    def _may_evade_denial(self, principal: Principal, token: TokenRoles) -> bool:
-        """A token that reads nothing evades nothing. A missing role may have held a denial."""
-        possible = self.roles if token.possible is None else token.possible
-        omitted = (self.roles.get(name) for name in possible if name not in principal.roles)
-        return any(principal.may("match", database) for database in principal.privileges) and any(
-            role is None or any(rule.is_denial for rule in role.rules) for role in omitted
-        )
+    def _possible_denials(self, token: TokenRoles) -> Iterator[UserRole]:
+        """Yield each role that the omitted groups could give, reduced to its denials.
+
+        A mapped role that is missing may have been renamed, so every role then counts.
+        """
+        possible = token.possible
+        for name in possible if possible is not None and possible <= {*self.roles} else self.roles:
+            denials = tuple(rule for rule in self.roles[name].rules if rule.is_denial)
+            yield UserRole(name, rules=denials)
 
     def _resolve(self, user: User) -> Principal:
         principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)

@@ -197,8 +197,9 @@ async def test_a_token_whose_groups_were_left_out_evades_no_denial(mapping, capl
         assert [await server.ask(token, salaries) for token in tokens] == [[[1]], [[1]]]
         assert caplog.text.count("group overage") == 2
         await server.administer("DENY READ {salary} ON GRAPH * TO temps")
-        for token in tokens:
-            assert "group overage" in await server.ask(token, salaries)
+        assert [await server.ask(token, salaries) for token in tokens] == [[[None]], [[None]]]
+        await server.administer("RENAME ROLE temps TO others")
+        assert await server.ask(tokens[0], salaries) == [[None]]
         without_groups = provider.token(groups=None, _claim_names={"address": "src1"})
         assert await server.ask(without_groups, salaries) == [[1]]
         await server.administer("REVOKE MATCH {*} ON GRAPH neo4j FROM PUBLIC")

@@ -54,10 +54,6 @@ _CLOSED_BY_USER: Final = (
     "on a server without --stay-open"
 )
 _TOO_LONG: Final = f"The credentials are too long: a token may have {TOKEN_BYTES_MAX} bytes"
-_GROUP_OVERAGE: Final = (
-    "The identity provider left the groups out of the token (group overage), and one of them may "
-    "give a role with a denial. Have it send app roles, or only this application's groups"
-)
 _EXPOSED_WHILE_OPEN: Final = (
     "This cluster has no API keys yet, nor users, and other machines can reach this "
     "server. Create the first one at a server that listens on 127.0.0.1"
@@ -208,8 +204,6 @@ class Authenticator:
             raise TokenRefused("The identity provider has withdrawn the key that signed the token")
         identity = self._database.renew_login(token.login, may_be_old=need.may_be_old)
         if identity is None:
-            if token.login.token is not None and token.login.token.omits_groups:
-                raise TokenRefused(_GROUP_OVERAGE)
             missing = ", ".join(self._missing_roles(token.login))
             raise TokenRefused(f"The token's groups map to a role that does not exist: {missing}")
         return identity

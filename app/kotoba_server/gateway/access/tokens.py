@@ -163,7 +163,7 @@ def _roles(claims: dict[str, Any], settings: ProviderSettings) -> TokenRoles:
     if not groups and _is_omitted(claim, claims):
         log.warning(
             "the identity provider %s left the claim %s out of a token of %s (group overage), "
-            "so its groups give no role",
+            "so the user has only PUBLIC, and the denials of every role that groups can give",
             settings.id,
             claim,
             claims["sub"],
