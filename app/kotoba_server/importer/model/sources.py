@@ -87,7 +87,7 @@ class Source:
     has_optional_ids: bool = False
     """If true, the ids come from a plain column, and a row whose id is taken is still written."""
     has_nodes_elsewhere: bool = False
-    """True for edges if the command takes its nodes from other files."""
+    """True unless ``--nodes`` names this file."""
     notes: tuple[str, ...] = ()
     """Detected settings, as phrases for the user."""
     hints: tuple[str, ...] = ()

@@ -53,11 +53,10 @@ def sources_of(options: ImportOptions) -> list[Source]:
         raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     try:
         sources = [source for group in groups for source in _with_shared_header(group)]
-        if node_paths := {source.path for source in sources if source.kind == "nodes"}:
-            sources = [
-                replace(source, has_nodes_elsewhere=source.path not in node_paths)
-                for source in sources
-            ]
+        node_paths = {source.path for source in sources if source.kind == "nodes"}
+        sources = [
+            replace(source, has_nodes_elsewhere=source.path not in node_paths) for source in sources
+        ]
         sources = _with_mappings(sources + _other_kinds(sources), options.columns)
         samples = list(map(sample_of, sources))
         sources = [

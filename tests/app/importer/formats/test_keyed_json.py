@@ -15,7 +15,7 @@ def file_of(content):
     return {"g.json": json.dumps(content)}
 
 
-@pytest.mark.parametrize("option", ["nodes", "edges"])
+@pytest.mark.parametrize("edges", [[], ["g.json"]])
 @pytest.mark.parametrize(
     "content",
     [
@@ -24,8 +24,8 @@ def file_of(content):
         {"nodes": NODES, "edges": {"e1": EDGE}},
     ],
 )
-def test_a_graph_with_keyed_nodes_is_read_whole(tmp_path, content, option):
-    found = planned(tmp_path, file_of(content), **{option: ["g.json"]})
+def test_a_graph_with_keyed_nodes_is_read_whole(tmp_path, content, edges):
+    found = planned(tmp_path, file_of(content), ["g.json"], edges)
     rows = {source.kind: rows for source, rows in found}
     (start, end), (edge,) = rows["nodes"], rows["edges"]
     assert start.properties == {"id": "x", "rank": 1}
@@ -45,6 +45,12 @@ def test_edges_refer_to_the_key_or_to_an_id_inside(tmp_path, end):
 def test_nodes_from_another_file_replace_the_keyed_ones(tmp_path):
     files = file_of({"graph": {"nodes": NODES, "edges": [EDGE]}}) | {"n.csv": "id\nx\ny\n"}
     _, (edges, _) = planned(tmp_path, files, ["n.csv"], ["g.json"])
+    assert "skipped the keys 'graph.nodes'" in edges.notes
+
+
+def test_edges_alone_may_join_the_nodes_of_an_earlier_import(tmp_path):
+    files = file_of({"graph": {"nodes": NODES, "edges": [EDGE]}})
+    ((edges, _),) = planned(tmp_path, files, edges=["g.json"])
     assert "skipped the keys 'graph.nodes'" in edges.notes
 
 
