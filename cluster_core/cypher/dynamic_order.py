@@ -17,8 +17,8 @@ class DynamicOrder(NamedTuple):
 
     unsorted: ListPaths = NO_LISTS
     """The unsorted lists in the parameters."""
-    batch: str | None = None
-    """The parameter with a list, whose items have their positions in the parameter ``POSITION``."""
+    positioned: frozenset[str] = frozenset()
+    """The parameters whose items have positions. The parameter ``POSITION`` is a map of those."""
     wants_positions: bool = False
     """Each row of a query gets its position as a last value, unless all rows are tied."""
 

@@ -23,10 +23,10 @@ A statement without a write group (``write_order.py``) stays as it is.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial, reduce
-from itertools import groupby, islice, zip_longest
+from itertools import dropwhile, groupby, islice, zip_longest
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -67,7 +67,7 @@ def add_row_positions(
 ) -> None:
     """Rewrite a statement and its subqueries in place."""
     is_consumed = info.order.wants_positions and bool(query.columns)
-    if is_consumed or (query.writes and info.writes > 1):
+    if is_consumed or (query.writes and (info.writes > 1 or info.procedures)):
         dependencies = Dependencies(query, info, known, for_write_order=True)
         tracer = _Tracer(info, dependencies, unsorted, _unwound(operators_of(query), set()))
         if position := tracer.trace_query(query, is_consumed=is_consumed):
@@ -82,7 +82,7 @@ class _Tracer:
     dependencies: Dependencies
     unsorted: UnsortedLists
     unwound: set[int]
-    item_positions: dict[int, Slot] = field(default_factory=dict)
+    item_positions: dict[int, Expression] = field(default_factory=dict)
     """For a list that is collected and ``unwound``, the positions of the rows of its items."""
     ids: set[int] = field(default_factory=set)
     """The slots that hold the id of an element."""
@@ -115,9 +115,12 @@ class _Tracer:
         groups = list(write_groups(clauses, self.dependencies))
         self.info.has_write_group |= bool(groups)
         unseen = {id(clause) for group in groups for clause in group}
+        unseen.update(map(id, _receivers(clauses)))
         positions: dict[int, Slot] = {}
         for clause, following in zip_longest(clauses, clauses[1:]):
-            if id(clause) in unseen and self.position is not None:
+            if parameters := _parameters_of(clause):
+                self._pass_positions(parameters)
+            elif id(clause) in unseen and self.position is not None:
                 positions[id(clause)] = self.position
             unseen.discard(id(clause))
             if is_consumed or unseen:
@@ -136,10 +139,8 @@ class _Tracer:
         match clause:
             case Projection():
                 self._projection(clause, follows_write=follows_write)
-            case Unwind(Slot(source)) if source in self.item_positions:
-                self._restore(clause, self.item_positions[source])
-            case Unwind(tree.Parameter(self.info.order.batch)):
-                self._restore(clause, tree.Parameter(POSITION))
+            case Unwind(source) if positions := self._positions_of(source):
+                self._restore(clause, positions)
             case Unwind(source) if source not in self.unsorted:
                 self._sequence(clause)
             case Match(graph):
@@ -264,8 +265,19 @@ class _Tracer:
         for slot, value in values:
             if self._is_id(value):
                 self.ids.add(slot)
-            if isinstance(value, Slot) and value.index in self.item_positions:
-                self.item_positions[slot] = self.item_positions[value.index]
+            if positions := self._positions_of(value):
+                self.item_positions[slot] = positions
+
+    def _positions_of(self, value: Expression) -> Expression | None:
+        if isinstance(value, tree.Parameter) and value.name in self.info.order.positioned:
+            return tree.Property(tree.Parameter(POSITION), value.name)
+        return self.item_positions.get(value.index) if isinstance(value, Slot) else None
+
+    def _pass_positions(self, parameters: tree.MapOf) -> None:
+        entries = zip(parameters.keys, map(self._positions_of, parameters.values), strict=True)
+        if known := {name: positions for name, positions in entries if positions}:
+            parameters.keys = [*parameters.keys, POSITION]
+            parameters.values = [*parameters.values, tree.MapOf([*known], [*known.values()])]
 
     # New operators
 
@@ -288,14 +300,34 @@ class _Tracer:
 
 
 def _unwound(clauses: list[Clause], found: set[int]) -> set[int]:
-    """Add to ``found`` the slots whose lists an ``UNWIND`` gets unchanged, and return it."""
+    """Add to ``found`` the slots whose lists an ``UNWIND`` may get unchanged, and return it."""
     for clause in reversed(clauses):
         sources = [clause.source] if isinstance(clause, Unwind) else []
         if isinstance(clause, Projection):
             sources = [value for slot, value in clause.values + clause.results if slot in found]
+        elif parameters := _parameters_of(clause):
+            sources = parameters.values
         found.update(source.index for source in sources if isinstance(source, Slot))
         _unwound(children(clause), found)
     return found
+
+
+def _parameters_of(clause: Clause) -> tree.MapOf | None:
+    """Return the literal map that a clause passes to dynamic Cypher that writes."""
+    match clause:
+        case CallProcedure(procedure, [*_, tree.MapOf() as parameters]):
+            return parameters if procedure.writes and procedure.gives_positions else None
+    return None
+
+
+def _receivers(clauses: list[Clause]) -> Iterator[Clause]:
+    """Yield the calls of dynamic Cypher that may get a collected list."""
+    return filter(_parameters_of, dropwhile(lambda clause: not _collects(clause), clauses))
+
+
+def _collects(clause: Clause) -> bool:
+    calls = clause.aggregates if isinstance(clause, Projection) else ()
+    return any(call.name == "collect" for _, call in calls)
 
 
 def _merges_paths(clause: Clause | None, graph: Graph) -> bool:
@@ -303,8 +335,7 @@ def _merges_paths(clause: Clause | None, graph: Graph) -> bool:
     if not (isinstance(clause, Projection) and clause.is_grouping):
         return False
     others = graph.declares.difference(start for start, _ in islice(walks_of(graph), 1))
-    collects = any(call.name == "collect" for _, call in clause.aggregates)
-    return not collects and not any(slots_of(key) & others for _, key in clause.values)
+    return not _collects(clause) and not any(slots_of(key) & others for _, key in clause.values)
 
 
 def _list(*items: Expression | int) -> ListOf:

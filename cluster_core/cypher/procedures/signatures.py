@@ -171,7 +171,7 @@ class Procedure:
     ranked_by: int | None = None
     """The output by which its records are sorted. Equal values tie in the write order."""
     gives_positions: bool = False
-    """Each record ends with a further output, ``POSITION``."""
+    """Each record ends with a further output, ``POSITION``, and ``params`` may have that key."""
     unsorted_parameters: ListPaths = NO_LISTS
     """In the copy for one clause, the unsorted lists in the argument ``params``."""
 

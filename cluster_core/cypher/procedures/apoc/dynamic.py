@@ -130,8 +130,11 @@ def record_of(table: Table, row: list[Datum]) -> tuple[dict[str, Datum], list[Da
 
 
 async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
-    order = DynamicOrder(wants_positions=POSITION in call.yielded)
-    text = _with_variables(call, text, parameters)
+    variables = dict(parameters or {})
+    positions = variables.pop(POSITION, None)
+    positioned = frozenset(positions if isinstance(positions, dict) else ())
+    order = DynamicOrder(positioned=positioned, wants_positions=POSITION in call.yielded)
+    text = _with_variables(call, text, variables)
     async with aclosing(results(call, text, parameters, order)) as parts:
         async for part in parts:
             yield [record_of(part, row) for row in part.rows]

@@ -72,7 +72,7 @@ async def _action_of(
     A parameter that names a column and no entry of ``params`` has each row's value.
     """
     unsorted = of_container("_batch", rows) | of_entry(ITEM, rows)
-    prepare = partial(call.prepare, order=DynamicOrder(unsorted, "_batch"))
+    prepare = partial(call.prepare, order=DynamicOrder(unsorted, frozenset(["_batch"])))
     default = "BATCH" if flag_option(config, "iterateList", True) else "SINGLE"
     mode = option(config, "batchMode", Kind.STRING, default).upper()
     if mode not in ("BATCH", "SINGLE", "BATCH_SINGLE"):
@@ -197,7 +197,7 @@ class _Iteration:
             await call.spend(weight(row) // 64 + 1)
         common = {**store.adopt(self._parameters), "_batch": rows, "_retry": retry}
         if action.program.traits.has_write_group:
-            common[POSITION] = batch.positions
+            common[POSITION] = {"_batch": batch.positions}
         for index, own in enumerate(rows if action.per_row else [{}]):
             parameters = {**common, **own, "_count": batch.offset + index}
             await call.run(action.program, store, parameters, stream=False)

@@ -199,6 +199,17 @@ async def test_the_rows_of_dynamic_cypher_keep_their_positions(node, statement):
         assert await value_of(node, VALUES) == values, query
 
 
+@pytest.mark.parametrize("source", ["parents", "$parents"])
+async def test_a_partly_ordered_list_keeps_its_ties_in_dynamic_cypher(node, source):
+    statement = f"""UNWIND [0, 1, 2] AS third MATCH (p:N) WHERE p.i / 3 = third
+        WITH collect(p) AS list CALL apoc.cypher.doIt(
+            'UNWIND {source} AS p MATCH (p)-->(c) {MARK} RETURN *', {{parents: list}})
+        YIELD value RETURN DISTINCT apoc.coll.sort(keys(value))"""
+    await run_on_new_chain(node, "RETURN 1", 8)
+    assert await value_of(node, statement) == ["c", "p", "parents"]
+    assert await value_of(node, VALUES) == [1, 2, 1, 2, 2, 1, 2, 2]
+
+
 async def test_a_computed_key_of_a_map_separates_the_writes_of_dynamic_cypher_too(node):
     inner = f"{LISTED} SET p.v = 1 SET c.v = $map[$key]"
     statement = f"CALL apoc.cypher.doIt('{inner}', {{map: {{k: 2}}, key: 'k'}})"
