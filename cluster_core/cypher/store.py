@@ -456,6 +456,10 @@ class Writes(Protocol):
         """Like :meth:`set_properties` for each loaded element in turn, unless it returns False."""
         ...
 
+    def count_superseded(self, *, properties: int = 0, labels: int = 0) -> None:
+        """Count writes that a later row overwrites. Each label was both added and removed."""
+        ...
+
     def count_ignored(self, properties: Mapping[str, Value]) -> None:
         """Count the assignments of a ``SET`` that skips a deleted element, as Neo4j does."""
         ...

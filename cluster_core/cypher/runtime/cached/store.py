@@ -146,6 +146,7 @@ class CachedStore:
     set_all_properties = _forwarded(Store.set_all_properties)
     set_properties = _forwarded(Store.set_properties)
     count_ignored = _forwarded(Store.count_ignored)
+    count_superseded = _forwarded(Store.count_superseded)
     set_labels = _forwarded(Store.set_labels)
     lock = _forwarded(Store.lock)
     delete = _forwarded(Store.delete)

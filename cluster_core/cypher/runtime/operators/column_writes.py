@@ -15,7 +15,7 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.operators.row_order import RowOrder
+from cluster_core.cypher.runtime.operators.row_order import RowOrder, assignments
 from cluster_core.cypher.values import Datum, Element, Node
 
 __all__ = ["are_plain", "assign_all", "create_all", "is_worthwhile"]
@@ -71,6 +71,7 @@ async def assign_all(
     """Set the properties of live, loaded ``subjects``. With ``orders``, they must be distinct."""
     if not await are_plain(run, maps, nulls=True):
         return False
+    requested = maps
     for order in orders:  # stamping a write twice does no harm
         maps = [
             order.properties(run, row, subject, given, replaces=replaces)
@@ -79,5 +80,7 @@ async def assign_all(
         if not await are_plain(run, maps, nulls=True):
             return False
     is_done = run.store.set_all_properties(subjects, maps, replace=replaces)
+    if is_done and orders and not replaces:
+        run.store.count_superseded(properties=assignments(requested) - assignments(maps))
     await run.spend(_ROW_WORK * len(rows))
     return is_done

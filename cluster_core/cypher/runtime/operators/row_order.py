@@ -3,13 +3,15 @@
 The clauses still run one after the other, each for all rows. A write is stamped with the position
 of its row (``functions/positions.py``). A later clause leaves a property or label alone if a later
 row has stamped it: row by row, its own write would have come first. Among tied rows the later
-clause wins, in whatever order they arrive.
+clause wins, in whatever order they arrive. The counters include the writes that were left out.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -20,10 +22,10 @@ from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import Numbers
-from cluster_core.cypher.values import Element
+from cluster_core.cypher.values import Element, Node
 from cluster_core.graph.model.values import Value
 
-__all__ = ["DenseRank", "RowOrder"]
+__all__ = ["DenseRank", "RowOrder", "assignments"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
@@ -31,27 +33,37 @@ _Indexes: TypeAlias = dict[tuple[int | Element | None, ...], int]
 """An index in each of some sequences. A sequence is known by the start of its rows' positions."""
 _Stamps: TypeAlias = dict[_Key, _Indexes]
 """The latest rows that have written each key of an element."""
+_History: TypeAlias = list[tuple[list[int], bool]]
+"""The writes of one key in row order: each row's indexes, and whether it left the key present."""
 
 
 class RowOrder(NamedTuple):
     """The place of a clause in its write group."""
 
     group: int
-    """The key of the group's stamps in ``run.subqueries``."""
+    """The key of the group's stamps and histories in ``run.subqueries``."""
     slot: int
     """Holds the position of the clause's input row."""
     is_first: bool
 
     def begin(self, run: ExecutionContext) -> None:
         if self.is_first:
-            run.subqueries[self.group] = {}
+            run.subqueries[self.group] = {}, {}
 
     def labels(
-        self, run: ExecutionContext, row: Row, node: Element, names: Iterable[str]
+        self, run: ExecutionContext, row: Row, node: Node, names: Iterable[str], *, present: bool
     ) -> list[str]:
         """Stamp and return the labels that no later row has set or removed."""
         stamps, own = self._stamps(run, node), self._indexes(row)
-        return [name for name in names if _stamp(stamps, (name,), own)]
+        latest = []
+        for name in names:
+            history = self._history(run, node, (name,), was_present=name in node.current_labels())
+            if _stamp(stamps, (name,), own):
+                history.append(([*own.values()], present))
+                latest.append(name)
+            elif _insert(history, own, present=present):
+                run.store.count_superseded(labels=1)
+        return latest
 
     def properties(
         self,
@@ -64,7 +76,7 @@ class RowOrder(NamedTuple):
     ) -> dict[str, Value]:
         """Stamp a write, and return it with the current values of what later rows have written.
 
-        Writing those again changes nothing, but counts as the operation that it stands for.
+        Writing those again changes nothing. The caller counts the :func:`assignments` they replace.
         """
         stamps, own = self._stamps(run, element), self._indexes(row)
         current = element.current_properties()
@@ -75,15 +87,40 @@ class RowOrder(NamedTuple):
             later = [name for name in stamps if type(name) is str and _is_later(stamps, name, own)]
         else:
             later = [name for name in given if not _stamp(stamps, name, own)]
+            for name, value in given.items():
+                history = self._history(run, element, name, was_present=name in current)
+                if name not in later:
+                    history.append(([*own.values()], value is not None))
+                elif _insert(history, own, present=value is not None):
+                    run.store.count_superseded(properties=1)
         return given | {name: current.get(name) for name in later} if later else given
 
     def _stamps(self, run: ExecutionContext, element: Element) -> _Stamps:
-        by_element: dict[Element, _Stamps] = run.subqueries[self.group]
+        by_element: dict[Element, _Stamps] = run.subqueries[self.group][0]
         return by_element.setdefault(element, {})
+
+    def _history(
+        self, run: ExecutionContext, element: Element, key: _Key, *, was_present: bool
+    ) -> _History:
+        histories: dict[tuple[Element, _Key], _History] = run.subqueries[self.group][1]
+        return histories.setdefault((element, key), [([], was_present)])
 
     def _indexes(self, row: Row) -> _Indexes:
         position = tuple(row[self.slot])
         return {position[:place]: position[place] for place in range(1, len(position), 2)}
+
+
+def assignments(maps: Iterable[dict[str, Value]]) -> int:
+    """Count the entries that set a property, rather than remove it."""
+    return sum(value is not None for given in maps for value in given.values())
+
+
+def _insert(history: _History, own: _Indexes, *, present: bool) -> bool:
+    """Add a superseded write. Return True if it adds or removes a key, which the next undoes."""
+    indexes = [*own.values()]
+    place = bisect_right(history, indexes, 1, len(history) - 1, key=itemgetter(0))
+    history.insert(place, (indexes, present))
+    return history[place - 1][1] == history[place + 1][1] != present
 
 
 def _stamp(stamps: _Stamps, key: _Key, own: _Indexes) -> bool:

@@ -34,7 +34,7 @@ from cluster_core.cypher.runtime.operators.column_writes import (
     is_worthwhile,
 )
 from cluster_core.cypher.runtime.operators.expand import make_paths
-from cluster_core.cypher.runtime.operators.row_order import RowOrder
+from cluster_core.cypher.runtime.operators.row_order import RowOrder, assignments
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,
@@ -299,7 +299,7 @@ async def _set(
         if first.value is not None:
             labels = labels + label_names(await first.value.value(run, row))
         for order in orders:
-            labels = order.labels(run, row, subject, labels)
+            labels = order.labels(run, row, subject, labels, present=change.present)
         added, removed = (labels, ()) if change.present else ((), labels)
         run.store.set_labels(subject, add=added, remove=removed)
         return
@@ -317,7 +317,10 @@ async def _set(
         run.store.count_ignored(properties)
         return
     for order in orders:
-        properties = order.properties(run, row, subject, properties, replaces=replaces)
+        given = properties
+        properties = order.properties(run, row, subject, given, replaces=replaces)
+        if properties is not given and not replaces:
+            run.store.count_superseded(properties=assignments([given]) - assignments([properties]))
     if run.store.set_properties(subject, properties, replace=replaces):
         run.work += size_of(subject) // 128
 

@@ -237,6 +237,24 @@ async def test_a_list_with_too_many_positions_keeps_its_own_order(node, monkeypa
     assert await value_of(node, VALUES) == [1] * 5 + [2]
 
 
+@pytest.mark.parametrize(
+    "writes",
+    [
+        "REMOVE p:Marked SET c:Marked",
+        "SET p:Marked REMOVE c:Marked SET c:Marked REMOVE p:Marked",
+        "REMOVE p.v SET c.v = 1",
+        "SET p.v = 1 REMOVE c.v",
+        "SET p.same = 1 REMOVE c.same",
+    ],
+)
+async def test_the_counters_are_those_of_one_row_after_the_other(node, writes):
+    counters = []
+    for statement in (f"{LISTED} {writes}", f"{LISTED} CALL (p, c) {{ {writes} }}"):
+        await run_on_new_chain(node, "RETURN 1", 40)
+        counters.append((await node.execute_cypher(statement, timeout_ms=60_000)).operations)
+    assert counters[0] == counters[1]
+
+
 async def test_a_sorted_list_orders_its_ties(node):
     statement = f"""MATCH (n:N) WITH n ORDER BY n.odd WITH collect(n) AS nodes
         UNWIND nodes AS c MATCH (p:N) WHERE p <> c {MARK}"""

@@ -52,6 +52,12 @@ class StoreWrites(StoreReads):
     ) -> None:
         self.changes.set_labels(node, add, remove)
 
+    def count_superseded(self, *, properties: int = 0, labels: int = 0) -> None:
+        operations = self.changes.operations
+        operations.properties_set += properties
+        operations.labels_added += labels
+        operations.labels_removed += labels
+
     def count_ignored(self, properties: Mapping[str, Value]) -> None:
         self.changes.operations.properties_set += sum(it is not None for it in properties.values())
 
