@@ -4,7 +4,8 @@
 2. If the previous release stores one result on equal graphs with different CIDs, so must the
    subject, although it may be another one.
 
-Each earlier release is "the previous release" in turn.
+Each earlier release is "the previous release" in turn. ``statement_conflicts.py`` has the
+exceptions.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from typing import Final
 from tests.oracle.cases import Case
 from tests.oracle.comparison import differences
 from tests.oracle.database import Outcome
-from tests.oracle.regressions.confirmation import Deviation, against_all, tallied
+from tests.oracle.regressions.confirmation import CONFLICT, Deviation, against_all, tallied
+from tests.oracle.regressions.statement_conflicts import Suspect, conflict_of
 from tests.oracle.report import described, only_in
 
 __all__ = ["judge"]
@@ -26,10 +28,15 @@ _WIDTH: Final = 300
 
 
 def judge(
-    case: Case, neo4j: Outcome, previous: list[Outcome], subject: list[Outcome]
+    case: Case, release: str, neo4j: Outcome, previous: list[Outcome], subject: list[Outcome]
 ) -> list[Deviation]:
     disagreements = against_all(partial(_disagreements, case, neo4j), previous or [neo4j], subject)
-    return [*disagreements, *_instability(case, previous, subject)]
+    outcomes = [(run.graph, [answer.counters for answer in run.answers]) for run in subject]
+    varies, deviations = len(tallied(outcomes)) > 1, []
+    for found in (*disagreements, *_instability(case, previous, subject)):
+        conflict = conflict_of(Suspect(found.kind.partition(":")[0], case, release, varies))
+        deviations.append(found._replace(kind=CONFLICT + conflict) if conflict else found)
+    return deviations
 
 
 def _disagreements(

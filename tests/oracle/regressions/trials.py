@@ -45,10 +45,11 @@ def case_trials(
     with ExitStack() as stack:
         runs_on = {name: stack.enter_context(_case_runner(name)) for name in (*releases, subject)}
         for case in by_graph(cases, "Kotoba"):
-            judge = partial(statement_rules.judge, case, recording.get(without_plugin(case)))
+            neo4j = recording.get(without_plugin(case))
             first_runs = _GRAPHS if any(s.may_write for s in case.statements) else 1
             shared = tee(runs_on[subject](case), len(releases))
             for release, runs in zip(releases, shared, strict=True):
+                judge = partial(statement_rules.judge, case, release, neo4j)
                 yield Trial(release, runs_on[release](case), runs, judge, first_runs)
 
 
