@@ -22,9 +22,9 @@ from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.values import Kind
 from cluster_core.graph.evaluation.node_usage import NodeUsage, usage_of
 
-__all__ = ["node_usage", "parts_of"]
+__all__ = ["WITH_NODES", "node_usage", "parts_of"]
 
-_WITH_NODES: Final = Kind.ELEMENT | Kind.PATH | Kind.LIST | Kind.MAP
+WITH_NODES: Final = Kind.ELEMENT | Kind.PATH | Kind.LIST | Kind.MAP
 _SCALAR_FUNCTIONS: Final = frozenset(
     ("count", "elementid", "id", "length", "size", "sum", "type", "labels")
 )
@@ -92,7 +92,7 @@ class _Analysis:
         while waiting:
             match part := waiting.pop():
                 case tree.Slot(slot):
-                    if self._kinds[slot] & _WITH_NODES and not self._is_data.get(slot):
+                    if self._kinds[slot] & WITH_NODES and not self._is_data.get(slot):
                         return True
                 case tree.Property(tree.Slot(slot)) if self._kinds[slot] in Kind.ELEMENT:
                     pass

@@ -18,7 +18,7 @@ from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.logical.node_usage import parts_of
+from cluster_core.cypher.logical.node_usage import WITH_NODES, node_usage, parts_of
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Query
@@ -69,7 +69,13 @@ class ElementFilters:
         self._parameters = parameters
         self._slot_count = len(info.names)
         self._has_procedures = bool(info.procedures)
+        returns_nodes = any(info.kinds[slot] & WITH_NODES for slot in query.columns.values())
+        self._usage = None if returns_nodes else node_usage(query, info)
         parts = list(parts_of(query))
+        self._reads_others = self._has_procedures or any(
+            isinstance(part, bound_tree.Link) and part.length for part in parts
+        )
+        """It reads elements that have no filter, such as the inner nodes of a path."""
         self._definitions = dict(_definitions_in(parts))
         later = dict(_later_conditions(parts))
         self._filters = [
@@ -79,14 +85,23 @@ class ElementFilters:
             for element_filter in self._filters_of(graph, later.get(id(graph), []))
         ]
 
-    def may_match(self, element: Element, run: ExecutionContext, *, is_isolated: bool) -> bool:
-        """``is_isolated`` marks a node without relationships. Raises TooLarge or Overloaded."""
+    def can_tell_apart(self, record: bytes, other: bytes) -> bool:
+        return self._usage is None or self._usage.differs(record, other)
+
+    def may_match(
+        self, element: Element, run: ExecutionContext, *, is_isolated: bool, is_update: bool
+    ) -> bool:
+        """``is_isolated`` marks a node without relationships, and ``is_update`` an element that
+        is neither created nor deleted. Raises TooLarge or Overloaded.
+        """
+        if is_update and self._reads_others:
+            return True
         run.charge(len(self._filters))
         filters = [candidate for candidate in self._filters if candidate.admits(element)]
         if not filters:
             return self._has_procedures
-        # A node with the label of (:User)-->() is taken for the user, and not for its neighbour.
-        is_named = any(candidate.labels for candidate in filters)
+        # A new neighbour in (:User)-->() comes with a relationship, which is tested by itself.
+        is_named = not is_update and any(candidate.labels for candidate in filters)
         return any(
             self._accepts(candidate, element, run)
             for candidate in filters

@@ -176,7 +176,9 @@ class ClaimTable:
             return True
         for holder in self._reserving:
             if holder is not own and holder.reserves(writes, before, detaches=detaches):
-                return True
+                lock = self._precision_locks.get(holder)
+                if lock is None or not lock.refines or detaches or lock.blocked_key(writes, before):
+                    return True
         return False
 
     def hold_back(

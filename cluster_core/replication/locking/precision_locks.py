@@ -49,6 +49,8 @@ class PrecisionLock(msgspec.Struct, array_like=True, frozen=True):
 
     reads: ReadSet
     statements: list[LockedStatement] | None
+    refines: bool = True
+    """The owner's reservation blocks only the writes that this lock blocks too."""
 
 
 class Candidate(NamedTuple):
@@ -60,6 +62,8 @@ class Candidate(NamedTuple):
     """It is new, and the write attaches no edge to it."""
     source: bytes = b""
     """For an edge, the record of its source, unless the write changes that."""
+    counterpart: bytes = b""
+    """Its record on the other side of the write, if there is one."""
 
 
 CandidateFilter = Callable[[list[Candidate]], bool]
@@ -71,6 +75,7 @@ class PrecisionMatcher:
     """A precision lock at a leader. It compiles its statements when a write first needs them."""
 
     def __init__(self, lock: PrecisionLock, compile_filter: FilterCompiler | None) -> None:
+        self.refines: Final = lock.refines
         self._reads = ReadSetMatcher(lock.reads)
         self._statements = lock.statements
         self._compile_filter = compile_filter
@@ -92,7 +97,9 @@ class PrecisionMatcher:
 
 
 def _candidates(
-    touched: list[bytes], writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
+    touched: list[bytes],
+    writes: Sequence[tuple[bytes, bytes]],
+    before: Callable[[bytes], bytes],
 ) -> list[Candidate] | None:
     """Return the entities behind the ``touched`` keys, or None if they cannot be tested.
 
@@ -108,11 +115,13 @@ def _candidates(
         key, record = written[entity]
         replaced, source = before(key), b""
         is_isolated = not replaced and entity not in linked
-        for version in filter(None, (replaced, record)):
+        for version, counterpart in ((replaced, record), (record, replaced)):
+            if not version:
+                continue
             if (
                 record_kind(version) == EDGE
                 and (start := id_of(edge_ends(version)[0])) not in written
             ):
                 source = before(key[:-ID_BYTES] + start)  # an edge is in its source's partition
-            candidates.append(Candidate(entity, version, is_isolated, source))
+            candidates.append(Candidate(entity, version, is_isolated, source, counterpart))
     return candidates

@@ -31,15 +31,16 @@ async def lapsed(node, statement=UPDATE, **given):
     return holder
 
 
-async def without_waiting(work):
-    done, _ = await asyncio.wait([task := asyncio.ensure_future(work)], timeout=LEASE_S + 0.4)
+async def without_waiting(work, seconds=LEASE_S + 0.4):
+    done, _ = await asyncio.wait([task := asyncio.ensure_future(work)], timeout=seconds)
     assert done, "an unrelated write waits"
     return task.result()
 
 
 async def insert_beside_a_search(world):
     watch, (node, other, third) = await with_users(world), world.nodes
-    holder = await lapsed(node)
+    await (holder := Session(node)).run(UPDATE)
+    await without_waiting(cypher(third, UNRELATED), LEASE_S / 2)
     inserted = asyncio.ensure_future(cypher(other, MATCHING))
     await asyncio.sleep(1)
     await without_waiting(cypher(third, UNRELATED))

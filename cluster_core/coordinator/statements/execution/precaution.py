@@ -1,7 +1,7 @@
 """Precautions: how long an explicit transaction keeps what it has reserved.
 
 A reservation lets a transaction commit, but it may cover far more than matters: a search by
-``toLower(u.name)`` reserves every ``:User``, and so holds back all inserts. A transaction that has
+``toLower(u.name)`` reserves every ``:User``. A transaction that has
 changed little, and can be replayed, seldom needs that, unless it has aggregated a search. Its
 reservation is a mere *precaution*, with a lease: it lapses once the transaction has waited
 ``LEASE_S`` for it, or ``LEASE_S`` after the response. A client that commits promptly is thus
@@ -11,12 +11,17 @@ The locks stay, and so do the searches of ``MERGE``, which play the part of lock
 by key, since a write that meets one is no unrelated write. For the other reads, a *precision lock*
 is taken with the reservation, and outlasts it. It holds back only the writes that the statements
 would have matched, which would make the replay differ (``precision.py``).
+
+While the reservation lasts, the lock *refines* it: writes that do not match pass, and only other
+claims wait. So two transactions that each change what the other searches still take turns.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final
+
+from msgspec.structs import replace
 
 from cluster_core.common.scheduling.cancellation import Timers
 from cluster_core.common.scheduling.deadlines import within
@@ -61,8 +66,6 @@ class Precaution:
         merged: list[PredicateRead],
     ) -> PrecisionLock | None:
         """Return the lock for the reads of ``store``, unless they all outlast the lease anyway."""
-        if self.is_needed:
-            return None
         tracker, lasting = store.snapshot_reader.read_tracker, merged + self._lasting.predicates
         assert tracker is not None
         searches = tracker.bounded(len(store.changes.touched))
@@ -74,8 +77,15 @@ class Precaution:
         """Return the lock that is held, if any, with the later ``statements`` that it lacks."""
         if (held := self._claimant.claimed.precision) is None or held.statements is None:
             return None
-        extended = self._precision.with_reads(held.reads, statements())
+        extended = replace(
+            self._precision.with_reads(held.reads, statements()), refines=held.refines
+        )
         return None if extended == held else extended
+
+    def unrefined_lock(self) -> PrecisionLock | None:
+        """Return the lock that makes the reservation block all its writes again, if it does not."""
+        held = self._claimant.claimed.precision
+        return replace(held, refines=False) if held is not None and held.refines else None
 
     def start(self) -> None:
         """Start the lease, unless it runs: further statements do not prolong it."""

@@ -113,7 +113,7 @@ class StatementFilter:
 
     def _matches(self, candidates: list[Candidate], store: SnapshotStore) -> bool:
         context, work = self._context, 0
-        elements = [(_element_of(candidate), candidate.is_isolated) for candidate in candidates]
+        elements = [_element_of(candidate) for candidate in candidates]
         for statement in self._statements:
             parameters = decode_parameters(statement.parameters)
             if (filters := _filters_of(statement.text, frozenset(parameters))) is None:
@@ -128,8 +128,14 @@ class StatementFilter:
             run = ExecutionContext(store, parameters, functions, context.governor, context.limits)
             run.work, run.unpaused_max = work, WORK_MAX
             with closing(run):
-                for element, is_isolated in elements:
-                    if filters.may_match(element, run, is_isolated=is_isolated):
+                for element, candidate in zip(elements, candidates, strict=True):
+                    is_match = filters.may_match(
+                        element,
+                        run,
+                        is_isolated=candidate.is_isolated,
+                        is_update=bool(candidate.counterpart),
+                    )
+                    if is_match and filters.can_tell_apart(candidate.record, candidate.counterpart):
                         return True
             work = run.work
         return False

@@ -63,6 +63,7 @@ from cluster_core.errors import KotobaError, Outdated
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim
+from cluster_core.replication.locking.precision_locks import PrecisionLock
 from cluster_core.txn.claims.claimant import Acquisition, Claimant, Loss, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
@@ -93,6 +94,10 @@ class WriteLocks:
     """The failed attempts of the current statement or commit that lost claims do not explain."""
     relies_on_locks = False
     """As in ``ClaimOwner``."""
+    has_summarized = False
+    """True once a result depends on every match of a search."""
+    _needs_all = False
+    """True once a precision lock cannot take the place of the reservation."""
     _claimant: Claimant | None = None
     _builder: ClaimBuilder | None = None
     _precaution: Precaution | None = None
@@ -204,8 +209,7 @@ class WriteLocks:
     ) -> bool:
         """Lock the targets of a statement in an explicit transaction, and perhaps reserve.
 
-        ``replayed`` returns the statements so far. It is None unless a replay is possible, and
-        likely to give the same results.
+        ``replayed`` returns the statements so far. It is None unless a replay is possible.
         """
         if not self._is_optimistic:
             is_current = await self._lock_and_reserve(store, deadline, is_contended, replayed)
@@ -223,14 +227,15 @@ class WriteLocks:
         may_reserve = has_changes and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
         is_demanded = changes.has_read_locks or (has_changes and is_contended)
         must_reserve = is_demanded or (self.failures > 0 and has_reserved)
-        is_needed = (
+        needs_all = (
             is_demanded
             or len(changes.touched) + len(changes.locked) > CHANGES_MAX
             or (has_changes and replayed is None)
         )
+        is_needed = needs_all or (has_changes and self.has_summarized)
+        self._needs_all |= needs_all
         is_worthwhile = is_needed or not self._has_lapsed
-        is_exposed = may_reserve and _is_large(store)
-        reserves = must_reserve or (is_exposed and is_worthwhile)
+        reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))
         changes.has_read_locks = False
         claim = await builder.build(
             Extent.READS if reserves else Extent.LOCKS, is_early_reservation=not must_reserve
@@ -241,14 +246,18 @@ class WriteLocks:
             claim.add(await builder.build(Extent.READS))
         elif merged and not reserves:
             claim.add(Claim(predicates=merged, usage=store.node_usage))
-        if (reserves or is_exposed or missed) and replayed and not is_needed and self._has_claims:
-            claim.precision = self._lease().precision_lock(store, replayed, merged)
-        elif replayed and self._precaution is not None:
+        if has_lease := self._has_claims and (has_reserved or claim.is_reservation):
+            self._lease().is_needed |= is_needed
+        if replayed is None or self._needs_all:
+            claim.precision = self._unrefined_lock()
+        elif self._has_claims and (reserves or missed or (may_reserve and _is_wide(store))):
+            lock = self._lease().precision_lock(store, replayed, merged)
+            claim.precision = lock or self._unrefined_lock()
+        elif self._precaution is not None:
             claim.precision = self._precaution.extended_lock(replayed)
-        if not (self._has_claims and (has_reserved or claim.is_reservation)):
+        if not has_lease:
             return await self._claim(store, claim, deadline)
         lease = self._lease()
-        lease.is_needed |= is_needed
         lease.keep(merged, claim.reads)
         is_first_request = not (has_reserved or must_reserve or merged)
         if is_first_request or is_needed:
@@ -279,8 +288,9 @@ class WriteLocks:
         if self._is_optimistic or not (_has_searched(store) and self._has_claims):
             return True
         claimant = self._begin()
-        self._lease().is_needed = True
+        self._lease().is_needed = self._needs_all = True
         claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
+        claim.precision = self._unrefined_lock()
         acquisition = await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
         return acquisition is not Acquisition.STALE
 
@@ -298,7 +308,9 @@ class WriteLocks:
             self._precaution.stop()
         if self._claimant is not None and self.failures > 1:
             self._claimant.resend_all()
-        await self._claim(store, await self._build(store, extent), deadline, validates=False)
+        claim = await self._build(store, extent)
+        claim.precision = self._unrefined_lock()
+        await self._claim(store, claim, deadline, validates=False)
 
     def _do_locks_suffice(self, store: SnapshotStore) -> bool:
         """Return True if a second attempt is likely to succeed without a reservation."""
@@ -355,6 +367,9 @@ class WriteLocks:
             self._precaution = Precaution(self._begin(), self._context.activity.local.timers)
         return self._precaution
 
+    def _unrefined_lock(self) -> PrecisionLock | None:
+        return None if self._precaution is None else self._precaution.unrefined_lock()
+
     def _builder_of(self, store: SnapshotStore) -> ClaimBuilder:
         if self._builder is None or self._builder.store is not store:
             self._builder = ClaimBuilder(self._context, store)
@@ -404,6 +419,12 @@ def _is_like_merge(missed: PredicateRead, store: SnapshotStore) -> bool:
 
 def _is_large(store: SnapshotStore) -> bool:
     return store.scanned > SCANNED_MAX or store.changes.last_count > CHANGES_MAX
+
+
+def _is_wide(store: SnapshotStore) -> bool:
+    """A search of a large label scans little only while the column cache has a value index."""
+    tracker = store.snapshot_reader.read_tracker
+    return _is_large(store) or (tracker is not None and tracker.has_read_cache)
 
 
 def _needs_lock(stored: Element, snapshot: Timestamp) -> bool:

@@ -116,6 +116,10 @@ class ReadTracker:
         return bool(self._predicates or self._deferred)
 
     @property
+    def has_read_cache(self) -> bool:
+        return bool(self._deferred)
+
+    @property
     def has_lists(self) -> bool:
         return len(self._lists.listed) > 0
 

@@ -33,9 +33,9 @@ def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock
         node, other, third = await with_users(world)
         holder = Session(node)
         await holder.run(statement, name="u1")
-        async with asyncio.timeout(SOON_S):
-            await execute(other, CreateNode(("User",), {"name": "new"}))
         async with asyncio.timeout(0.3):
+            await execute(other, CreateNode(("User",), {"name": "new"}))
+        async with asyncio.timeout(SOON_S):
             await cypher(third, UPDATE, name="u2")
         same = await waiting(cypher(third, UPDATE, name="u1"), 1)
         await holder.commit()
@@ -66,8 +66,8 @@ def test_further_statements_do_not_prolong_a_precaution():
         holder = Session(node)
         await holder.run(UPDATE, name="u1")
         began = world.loop.time()
-        inserted = asyncio.ensure_future(cypher(other, "CREATE (:User {name: 'new'})"))
-        while not inserted.done():
+        updated = asyncio.ensure_future(cypher(other, UPDATE, name="u3"))
+        while not updated.done():
             await holder.run(UPDATE, name="u1")
             await asyncio.sleep(0.1)
         assert world.loop.time() - began < SOON_S
@@ -86,7 +86,7 @@ def test_a_reservation_after_a_conflict_lapses_too():
         queued = await waiting(second.run(UPDATE, name="u1"), 1)
         await first.commit()
         await queued
-        await asyncio.wait_for(cypher(third, "CREATE (:User {name: 'new'})"), SOON_S)
+        await asyncio.wait_for(cypher(third, UPDATE, name="u2"), SOON_S)
         await second.commit()
 
     play(1, scenario)

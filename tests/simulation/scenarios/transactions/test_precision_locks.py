@@ -39,6 +39,7 @@ SEARCHES = [
     "MATCH (u:User) WHERE toUpper(u.name) IN [name IN $names | toUpper(name)]",
     "MATCH (v:User) WITH v AS u, toLower(v.name) AS name WHERE name = 'u1'",
     "UNWIND $names AS name MATCH (u:User) WHERE toLower(u.name) = name",
+    "MATCH (u:User) WHERE toLower(u.name) = 'u1' WITH u ORDER BY u.id LIMIT 1",
     "CALL () { MATCH (u:User) WHERE toLower(u.name) = 'u1' RETURN u }",
     "OPTIONAL MATCH (x) WHERE elementId(x) ENDS WITH '!' MATCH (u:User {id: 1})",
 ]
@@ -124,6 +125,50 @@ def test_a_search_after_the_lapse_is_protected_too(statement):
         holder = await lapsed(world.nodes[0], UPDATE.replace("u1", "u2"))
         await holder.run(statement)
         await only_the_match_waits(world, holder, MATCHING, UNRELATED)
+
+    play(1, scenario)
+
+
+@pytest.mark.full
+def test_an_update_passes_a_statement_that_does_not_use_its_property():
+    async def scenario(world):
+        await with_users(world)
+        holder = await lapsed(world.nodes[0])
+        await holder.run("MATCH (u:User) RETURN count(*)")
+        await only_the_match_waits(world, holder, UNRELATED, RENAME(6, "new"))
+
+    play(1, scenario)
+
+
+@pytest.mark.full
+def test_a_ranking_commits_beside_a_stream_of_unrelated_inserts():
+    async def scenario(world):
+        await with_users(world)
+        holder = await lapsed(
+            world.nodes[0], UPDATE.replace("SET", "WITH u ORDER BY u.id LIMIT 1 SET")
+        )
+        await without_waiting(cypher(world.nodes[1], UNRELATED))
+        committed = asyncio.ensure_future(holder.commit())
+        while not committed.done():
+            await asyncio.gather(*(cypher(node, UNRELATED) for node in world.nodes))
+        await committed
+
+    play(1, scenario)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("hops", ["-[:KNOWS]->()", "-[:KNOWS*2]->(:Item)"])
+def test_a_change_to_a_node_on_a_matched_path_waits(hops):
+    async def scenario(world):
+        await with_users(world)
+        path = "MATCH (a:User {id: 1}), (b:User {id: 5}) CREATE (a)-[:KNOWS]->(b)-[:KNOWS]->(:Item)"
+        await cypher(world.nodes[0], path)
+        holder = await lapsed(
+            world.nodes[0],
+            f"MATCH (u:User) WHERE u.id % 500 = 1 WITH u LIMIT 5 MATCH p = (u){hops} "
+            "SET u.n = 2 RETURN [x IN nodes(p) | x.name]",
+        )
+        await only_the_match_waits(world, holder, RENAME(5, "new"), UNRELATED)
 
     play(1, scenario)
 

@@ -54,8 +54,6 @@ class Serializable(Isolation):
         self._fingerprints: dict[str, None] = {}
         self._history = History()
         self._stale_lock: StaleLock | None = None
-        self._has_summarized = False
-        """True once a result depends on every match of a search."""
         self._speculated: str | None = None
         """The text of the first statement, while the store has its closed snapshot."""
 
@@ -119,16 +117,15 @@ class Serializable(Isolation):
         store, is_contended = self.store, self._is_contended(statement)
         deadline = store.snapshot_reader.deadline
         if statement.program.traits.summarizes and (tracker := store.snapshot_reader.read_tracker):
-            self._has_summarized |= tracker.has_recent_search
+            self.locks.has_summarized |= tracker.has_recent_search
         statements = partial(self._history.followed_by, statement)
         if statement.program.access == "write" or store.changes.has_read_locks:
             can_replay = self._history.is_intact and store.is_repeatable
-            will_replay = can_replay and not self._has_summarized
             return await self.locks.before_response(
                 store,
                 deadline,
                 is_contended=is_contended,
-                replayed=statements if will_replay else None,
+                replayed=statements if can_replay else None,
             )
         if is_contended and result.rest is None:
             return await self.locks.after_search(store, deadline)
