@@ -6,12 +6,18 @@ Each entry must match nothing but its conflict, and the report counts what it ha
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from tests.oracle.schedules import Schedule, Trace
+from tests.oracle.schedules import COMMIT, ROLLBACK, Begin, Schedule, Trace
 
 __all__ = ["Suspect", "conflict_of"]
+
+_SCAN: Final = re.compile(r"MATCH \(\w+(:\w+)?\)|MERGE \(t:Tag")
+"""A search that no unique key serves."""
+_AGGREGATE: Final = re.compile(r"MATCH \(u:User\) RETURN (sum|count)\(")
+_USER_WRITE: Final = re.compile(r"CREATE \(:User|MERGE \(u:User|SET u\.n\b|DELETE u")
 
 
 class Suspect(NamedTuple):
@@ -23,6 +29,35 @@ class Suspect(NamedTuple):
     neo4j: Trace
     previous: Trace
     subject: Trace
+
+
+class _Wait(NamedTuple):
+    """The statements so far of a client that waits, and of the other open transactions."""
+
+    own: list[str]
+    others: list[str]
+
+
+def _first_new_wait(suspect: Suspect) -> _Wait | None:
+    """Return None if the suspect is no wait, or if the subject fails a step that had succeeded."""
+    results = zip(suspect.previous.results, suspect.subject.results, strict=True)
+    if suspect.aspect != "waits" or any(new.error and not old.error for old, new in results):
+        return None
+    sent: dict[str, list[str]] = {}
+    for event in suspect.subject.events:
+        client, action = suspect.schedule.steps[event.step]
+        is_end = action in (COMMIT, ROLLBACK)
+        statement = [action] if isinstance(action, str) and not is_end else []
+        if event.waits and event.step not in suspect.previous.waited:
+            own = sent.pop(client, []) + statement
+            return _Wait(own, [text for texts in sent.values() for text in texts])
+        if isinstance(action, Begin):
+            sent[client] = []
+        elif is_end and not event.waits:
+            sent.pop(client, None)
+        elif client in sent:
+            sent[client] += statement
+    return None
 
 
 def _waits_instead_of_failing(suspect: Suspect) -> bool:
@@ -39,8 +74,37 @@ def _waits_instead_of_failing(suspect: Suspect) -> bool:
     )
 
 
+def _match_waits_for_a_summary(suspect: Suspect) -> bool:
+    """A write matches a search that another has ranked or aggregated, but leaves the result as is.
+
+    Example: a transaction runs ``MATCH (u:User {team: 1}) WITH u ORDER BY u.id LIMIT 1 SET …``, and
+    another client inserts a user of team 1. With a high id, 0.5.0 needs no wait. With a low one,
+    only the wait of 0.6.0 saves the commit. A leader sees the write, but not the other matches.
+    """
+    if (wait := _first_new_wait(suspect)) is None:
+        return False
+    if any("LIMIT" in text for text in wait.others):
+        return suspect.release == "0.5.0" and "a matching" in suspect.schedule.topic
+    return any(map(_AGGREGATE.search, wait.others)) and any(map(_USER_WRITE.search, wait.own))
+
+
+def _lock_and_scan_take_turns(suspect: Suspect) -> bool:
+    """A writer that locks, and the reservation of a scan, wait for each other as in 0.7.0.
+
+    Example: a transaction runs ``MATCH (u:User) WHERE toLower(u.name) = 'u0' SET u.n = u.n + 1``,
+    and another client does so for ``'u1'``, which waits for half a second. 0.5.0 has no claims, and
+    fails one of two that each change what the other searches. A claim does not show which it is.
+    """
+    if suspect.release != "0.5.0" or (wait := _first_new_wait(suspect)) is None:
+        return False
+    only_inserts = all(text.startswith("CREATE") for text in wait.own)
+    return not only_inserts and any(map(_SCAN.search, wait.own + wait.others))
+
+
 _CONFLICTS: Final[dict[str, Callable[[Suspect], bool]]] = {
     "a wait instead of a failure": _waits_instead_of_failing,
+    "a match waits for a ranking or an aggregate": _match_waits_for_a_summary,
+    "a lock and a scan take turns": _lock_and_scan_take_turns,
 }
 
 
