@@ -77,6 +77,7 @@ nav:
       - reference/consistency.md
       - reference/benchmarks.md
       - reference/neo4j-differences.md
+      - reference/libraries.md
       - reference/glossary.md
       - reference/changelog.md
       - Security policy: reference/security-policy.md

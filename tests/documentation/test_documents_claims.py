@@ -79,7 +79,7 @@ CLAIMS: Final = (
     Claim("docs/operate/checklist.md", "documentation/test_tutorial_documents.py"),
     Claim("docs/start/data-model.md", "documentation/test_bulk_document.py", count=1),
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
-    Claim("docs/start/neo4j.md", "app/cli/test_throwaway.py", begin=("kotoba-cluster test",)),
+    Claim("docs/start/neo4j.md", "app/cli/test_throwaway.py", under="Run your tests", count=2),
     Claim("docs/start/neo4j.md", _BOLT_IMPORT, begin=("kotoba import --from ",), count=1),
     Claim("docs/use/import-export.md", _BOLT_IMPORT, under="Copy a running database", count=1),
     Claim("docs/use/import-export.md", "documentation/test_bulk_document.py", count=9),

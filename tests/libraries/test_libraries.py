@@ -117,7 +117,7 @@ def test_an_old_driver_works(version, url, tmp_path):
 
 
 def test_the_manual_names_the_tested_versions():
-    page = (ROOT / "docs/start/neo4j.md").read_text()
+    page = (ROOT / "docs/reference/libraries.md").read_text()
     tested = set()
     for package, (_, requirements) in LIBRARIES.items():
         pins = (HERE / "requirements" / f"{requirements}.txt").read_text()
