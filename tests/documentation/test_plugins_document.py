@@ -8,8 +8,9 @@ import sys
 
 import pytest
 
+from cluster_core.errors import KotobaError
 from kotoba_server.daemon.dev_cluster import free_run
-from tests.app.plugins.lab_server import lab_server
+from tests.app.plugins.lab_server import column, lab_server
 from tests.documents import ROOT, Shell, blocks_of, commands_of, matches, typed_in
 from tests.libraries.packages import exclusively
 
@@ -58,6 +59,24 @@ async def test_networkx_agrees_with_the_built_in_algorithm(tmp_path):
         plugin = await server.execute_cypher(scores.format("network.brokers('KNOWS')"))
         built_in = await server.execute_cypher(scores.format("algo.betweenness({})"))
         assert dict(plugin.rows) == pytest.approx(dict(built_in.rows))
+
+
+@pytest.mark.slow
+async def test_an_exception_undoes_the_write_of_a_procedure(tmp_path):
+    save("Writes and errors", tmp_path / "stock.py")
+    async with lab_server(tmp_path) as server:
+        await run_example(server, "Writes and errors")
+        with pytest.raises(KotobaError, match="not enough tea") as failure:
+            await server.execute_cypher("CALL stock.take('tea', 9)")
+        assert "stock.py, line" in str(failure.value)
+        assert await column(server, "MATCH (i:Item) RETURN i.stock") == [3]
+
+
+@pytest.mark.slow
+async def test_only_an_optional_argument_receives_null(tmp_path):
+    save("Nulls", tmp_path / "names.py")
+    async with lab_server(tmp_path) as server:
+        await run_example(server, "Nulls")
 
 
 @pytest.fixture
