@@ -57,6 +57,7 @@ class Subject(StrEnum):
     LOAD_CSV = "LOAD CSV"
     PLUGINS = "Plugins"
     STANDBY = "Standby cluster"
+    ISOLATION = "Isolation and locks"
     TIMEOUTS = "Timeouts"
     REQUESTS = "Request limits"
     DATA = "Data limits"
@@ -245,12 +246,12 @@ class LimitConfig:
     cypher_timeout_ms_max: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
     """Longest timeout of a Cypher statement or transaction. If only --timeout-ms-max is given, it
     applies to Cypher too."""
-    lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.TIMEOUTS)
+    lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.ISOLATION)
     """The policy for a write that meets a lock. With yield, it preempts a holder that has been
     idle for 5 s, and any holder after half of its own timeout. With hold, it waits until its
     timeout and then fails, as in Neo4j."""
     isolation: Literal["serializable", "read-committed"] = _setting(
-        "serializable", Subject.TIMEOUTS
+        "serializable", Subject.ISOLATION
     )
     """The isolation level of explicit write transactions that do not choose one. Under
     read-committed, as in Neo4j, each statement sees a new snapshot, and a change of what it has

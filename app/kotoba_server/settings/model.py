@@ -165,7 +165,8 @@ class _ProcessSettings(BaseSettings):
     """Memory of each server in all. When it runs short, caches shrink, and then large requests are
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
     limit, whichever is less, divided by --processes. A value such as 20% is a share of physical
-    memory, and at most that default. It lowers no default but that of the column cache."""
+    memory, and at most that default. A share lowers the default size of the column cache, but no
+    other limit."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
