@@ -5385,7 +5385,13 @@ export interface components {
              */
             compatibility_level?: string | null;
         };
-        /** Root */
+        /**
+         * Root
+         * @description Name, version and links.
+         *
+         *     If the cluster needs credentials and the request has none, the response omits `name`, `version`,
+         *     `node_id` and `links`, although they are marked as required.
+         */
         Root: {
             /** Name */
             name: string;

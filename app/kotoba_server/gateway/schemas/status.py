@@ -192,6 +192,12 @@ class AuthConfig(ResponseModel):
 
 
 class Root(ResponseModel):
+    """Name, version and links.
+
+    If the cluster needs credentials and the request has none, the response omits `name`, `version`,
+    `node_id` and `links`, although they are marked as required.
+    """
+
     name: str
     version: str
     node_id: str
