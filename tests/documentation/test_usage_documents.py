@@ -106,3 +106,11 @@ def test_the_search_program_prints_the_documented_output(
         db.cypher(statement)
     [(program, printed)] = programs_of(page)
     assert run_program(program, tmp_path, server) == printed
+
+
+@pytest.mark.usefixtures("db")
+def test_two_clients_get_the_documented_outcome_at_each_isolation_level(
+    server: dict[int, int], tmp_path: Path
+) -> None:
+    [(program, printed)] = programs_of(ROOT / "docs/use/transactions.md")
+    assert run_program(program, tmp_path, server) == printed
