@@ -39,3 +39,14 @@ def test_collections_may_share_keys_and_a_column_of_ends(tmp_path):
 def test_an_unclear_collection_is_refused(tmp_path):
     with pytest.raises(CommandFailed, match="the collection ports or towns"):
         rows_of(tmp_path, TWO_COLLECTIONS, ["a.csv", "b.csv"], ["R=e.csv"])
+
+
+@pytest.mark.parametrize("ends", ["source,target", ":START_ID,:END_ID"])
+def test_handles_beside_other_ends_stay_properties(tmp_path, ends):
+    files = {
+        "towns.csv": "_key,id\na,1\nb,2\n",
+        "e.csv": f"_from,_to,{ends}\ntowns/a,towns/b,1,2\n",
+    }
+    start, end, edge = rows_of(tmp_path, files, ["towns.csv"], ["ROAD=e.csv"])
+    assert (edge.source, edge.target) == (start.key, end.key)
+    assert edge.properties == {"_from": "towns/a", "_to": "towns/b"}

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from kotoba_server.importer.model.headers import column_of
 from kotoba_server.importer.model.sources import BadSource, Source
-from kotoba_server.importer.planning.plain_headers import word_of
+from kotoba_server.importer.planning.plain_headers import named_ends, word_of
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
 __all__ = ["with_document_handles"]
@@ -50,9 +50,8 @@ def with_document_handles(sources: Sequence[Source], samples: Sequence[Sample]) 
         (file.source, field)
         for file in files
         if file.source.kind == "edges"
-        for field in map(file.named, ("_from", "_to"))
-        if field and _has_handles(field)
-        if column_of(file.source, field.text, field.key).role != "ignore"
+        for field in named_ends(file.source, samples[file.place])
+        if field.text.strip() in ("_from", "_to") and _has_handles(field)
     ]
     planned = list(sources)
     nodes = [file for file in files if file.source.kind == "nodes"]

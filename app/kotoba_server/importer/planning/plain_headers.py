@@ -24,7 +24,7 @@ from kotoba_server.importer.model.notations import NULL_MARKERS
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
-__all__ = ["END_NAMES", "nouns_of", "with_roles", "word_of"]
+__all__ = ["END_NAMES", "named_ends", "nouns_of", "with_roles", "word_of"]
 
 _IDS: Final = ("id", "nodeid", "vertexid")
 _ENDS: Final = (
@@ -167,6 +167,11 @@ def nouns_of(source: Source) -> list[str]:
     stem = word_of(source.path.name.partition(".")[0]).rstrip("0123456789")
     singulars = (stem, stem.removesuffix("s"), re.sub("ies$", "y", stem))
     return [*map(word_of, source.labels), *singulars]
+
+
+def named_ends(source: Source, sample: Sample) -> list[Field]:
+    """Return the columns of an edge file that are declared its ends, or else best named as such."""
+    return [end.field for end in next(_named_pairs(_file(source, sample)), ())]
 
 
 def _file(source: Source, sample: Sample) -> _File:
