@@ -37,7 +37,7 @@ from cluster_core.txn.items import Item
 from cluster_core.txn.repeats import Repeats
 from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
-__all__ = ["HeldBack", "Job", "behind_undecided", "is_temporary"]
+__all__ = ["HeldBack", "Job", "error_behind", "is_temporary"]
 
 RELEASED_MAX: Final = 250
 """The jobs that leave one queue for a pass, which bounds the aborts behind a failure."""
@@ -116,7 +116,7 @@ class _Queue:
         waiting.extendleft(job for job in reversed(passed) if job.is_held_back)
         ended = [job for job in passed if not job.is_held_back]
         for job in reversed(ended):
-            error = behind_undecided() if isinstance(job.error, OutcomeUnknown) else job.error
+            error = error_behind(job.error) or job.error
             while waiting and is_temporary(error):
                 self._release().error = error
         for job in ended if waiting else ():
@@ -153,9 +153,11 @@ class HeldBack:
         return [job for entity, jobs in by_entity.items() for job in queues[entity].advance(jobs)]
 
 
-def behind_undecided() -> Unavailable:
-    """Return the error of an operation that was held back by one with an unknown outcome."""
-    return Unavailable("an earlier operation on this entity is undecided; try again")
+def error_behind(outcome: OperationResult | KotobaError | None) -> RetryError | None:
+    """If an operation may be retried, return the error of the later ones on its entity."""
+    if isinstance(outcome, OutcomeUnknown):
+        return Unavailable("an earlier operation on this entity is undecided; try again")
+    return outcome if isinstance(outcome, RetryError) else None
 
 
 def is_temporary(error: KotobaError | None) -> bool:

@@ -3,6 +3,10 @@
 Each is a transaction of its own, whose key includes its position. As everywhere in a batch, errors
 are not stored. Operations on one subject form a *chain*, and run in order. Repeats
 (``txn/repeats.py``) only store their responses, which needs no locks, so they do that concurrently.
+
+On a retry, an outcome may be a stored response, which says nothing about the entity's present
+state. An outcome therefore answers repeats only if it is *fresh*: its operation was found to have
+no stored response, and was then executed.
 """
 
 from __future__ import annotations
@@ -10,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Hashable, Sequence
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,13 +23,13 @@ from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.coordinator.write.delivery import Outcome
 from cluster_core.coordinator.write.merges import KEYS_PER_TURN
 from cluster_core.coordinator.write.transactions import Transactions
-from cluster_core.errors import KotobaError, OutcomeUnknown, RetryError
+from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     keyed_operation_fingerprint,
     subject_of,
 )
-from cluster_core.txn.entity_order import behind_undecided
+from cluster_core.txn.entity_order import error_behind
 from cluster_core.txn.repeats import Repeats
 
 __all__ = ["IdempotentMerges"]
@@ -65,46 +69,57 @@ class IdempotentMerges:
 
     async def _run_chain(self, chain: deque[_Step]) -> None:
         """A retry of the batch repeats a failed operation, so none may have overtaken it."""
-        repeats = Repeats()
+        repeats, fresh = Repeats(), dict[bytes, Outcome]()
         while chain:
-            for outcome in await self._advance(chain, repeats):
-                position, operation = chain.popleft()
-                self._outcomes[position] = outcome
-                if isinstance(outcome, OutcomeUnknown | RetryError):
-                    error = outcome if isinstance(outcome, RetryError) else behind_undecided()
+            for answered in await self._advance(chain, repeats, fresh):
+                position, operation = step = chain.popleft()
+                outcome = self._outcomes[position] = answered or await self._execute(step)
+                if error := error_behind(outcome):
                     while chain:
                         self._outcomes[chain.pop()[0]] = error
                     return
                 if chain:
                     repeats.note(operation.operation, _signature(operation), outcome)
+                if not repeats.outcomes:
+                    fresh.clear()
 
-    async def _advance(self, chain: deque[_Step], repeats: Repeats) -> list[Outcome]:
-        """Return the outcomes of the chain's leading repeats, or else of its first operation."""
-        known: list[Outcome] = []
-        for _, operation in islice(chain, AT_ONCE if repeats.outcomes else 0):
-            if (outcome := repeats.outcomes.get(_signature(operation))) is None:
-                break
-            known.append(outcome)
-        if known:
-            return await asyncio.gather(*map(self._run, chain, known))
-        return [await self._run(chain[0], None)]
+    async def _advance(
+        self, chain: deque[_Step], repeats: Repeats, fresh: dict[bytes, Outcome]
+    ) -> Sequence[Outcome | None]:
+        """Return the outcomes of the chain's next operations, with None for each to be executed."""
+        if not repeats.outcomes or (signature := _signature(chain[0][1])) not in repeats.outcomes:
+            return [None]
+        steps = list(islice(chain, AT_ONCE))
+        if signature in fresh:
+            known = takewhile(bool, (fresh.get(_signature(operation)) for _, operation in steps))
+            return await asyncio.gather(*map(self._record, steps, known))
+        if stored := await self._record(steps[0]):
+            return [stored, *takewhile(bool, await asyncio.gather(*map(self._record, steps[1:])))]
+        fresh[signature] = await self._execute(steps[0])
+        return [fresh[signature]]
 
-    async def _run(self, step: _Step, known: Outcome | None) -> Outcome:
+    async def _record(self, step: _Step, known: Outcome | None = None) -> Outcome | None:
         position, operation = step
-        request = f"{self._key}\0{position}", self._principal, self._deadline
         async with self._turns:
             try:
-                if known and (
-                    stored := await self._transactions.record(operation, known, *request)
-                ):
-                    return stored
+                return await self._transactions.record(operation, known, *self._request(position))
+            except KotobaError as error:
+                return error
+
+    async def _execute(self, step: _Step) -> Outcome:
+        position, operation = step
+        async with self._turns:
+            try:
                 result = await self._transactions.execute(
-                    [operation], *request, stores_errors=False
+                    [operation], *self._request(position), stores_errors=False
                 )
             except KotobaError as error:
                 error.extra.pop("index", None)
                 return error
             return result.results[0]
+
+    def _request(self, position: int) -> tuple[str, str, float]:
+        return f"{self._key}\0{position}", self._principal, self._deadline
 
 
 def _signature(operation: FindingOperation) -> bytes:

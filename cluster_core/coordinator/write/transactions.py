@@ -97,7 +97,7 @@ class Transactions:
     async def record(
         self,
         operation: FindingOperation,
-        outcome: Outcome,
+        outcome: Outcome | None,
         key: str,
         principal: str,
         deadline: float,
@@ -105,7 +105,7 @@ class Transactions:
         """Answer an operation that is known to have no effect, and store a result under ``key``.
 
         A stored response takes precedence. Returns None if the operation must be executed after
-        all, because of an older release's leader or records.
+        all, because of an older release's leader or records. Without ``outcome``, it only reads.
         """
         if self._format1.may_exist:
             return None
