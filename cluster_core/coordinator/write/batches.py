@@ -5,7 +5,7 @@ A batch runs in waves. Each wave holds the operations whose refs the earlier wav
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from operator import itemgetter
 from typing import Final
@@ -42,6 +42,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
     dependency_groups,
+    subject_of,
     with_refs,
 )
 from cluster_core.graph.model.value_gates import check_storable
@@ -58,6 +59,7 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.graph.requests.validation import check_operation, work_of
 from cluster_core.replication.router import Router
+from cluster_core.txn.entity_order import error_behind
 from cluster_core.txn.items import Item
 
 __all__ = ["Batches"]
@@ -199,12 +201,31 @@ class Batches:
         results = await self._delivery.each([item for _, item in items], eventual, deadline)
         for (position, _), result in zip(items, results, strict=True):
             outcomes[position] = result
-        for turn in dependency_groups(finding):
-            await self._find_all(turn, outcomes, eventual, origin, deadline)
+        await self._find_in_groups(finding, outcomes, eventual, origin, deadline)
         for position in wave:
             ref, outcome = operations[position].ref, outcomes[position]
             if ref is not None:
                 known[ref] = outcome.digest if isinstance(outcome, OperationResult) else None
+
+    async def _find_in_groups(
+        self,
+        finding: list[tuple[int, FindingOperation]],
+        outcomes: list[Outcome | None],
+        eventual: bool,
+        origin: BatchOrigin,
+        deadline: float,
+    ) -> None:
+        """No operation overtakes one on its subject that the client may retry."""
+        errors: dict[Hashable, KotobaError] = {}
+        for group in dependency_groups(finding):
+            for position, operation in group if errors else ():
+                outcomes[position] = errors.get(subject_of(operation))
+            runnable = [step for step in group if outcomes[step[0]] is None]
+            await self._find_all(runnable, outcomes, eventual, origin, deadline)
+            for position, operation in runnable:
+                error = error_behind(outcomes[position])
+                if error and (subject := subject_of(operation)):
+                    errors[subject] = error
 
     async def _find_all(
         self,

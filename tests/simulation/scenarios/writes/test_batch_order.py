@@ -6,7 +6,9 @@ from random import Random
 import msgspec
 import pytest
 
-from cluster_core.errors import Conflict
+from cluster_core.coordinator.write import merges
+from cluster_core.coordinator.write.delivery import Delivery
+from cluster_core.errors import Conflict, Overloaded
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     MergeEdge,
@@ -212,6 +214,86 @@ def test_a_retry_executes_no_repeat_again(monkeypatch, has_old_leaders):
         monkeypatch.setattr(AtomicExecutor, "_execute", without_known_results)
         assert await batch(world.nodes[2], operations, idempotency_key="key") == first
         assert await cypher(world.nodes[0], "MATCH ()-[r:KNOWS]->() RETURN r.n") == [[2]]
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("idempotency_key", [None, "key"])
+def test_an_update_fails_with_an_earlier_merge_that_the_client_may_repeat(
+    monkeypatch, idempotency_key
+):
+    keys_of = merges._keys_of
+
+    async def failing_for_merges(keyed, *arguments):
+        if isinstance(keyed.operation, MergeNode):
+            raise Overloaded("too many requests")
+        return await keys_of(keyed, *arguments)
+
+    async def scenario(world):
+        await with_users(world)
+        monkeypatch.setattr(merges, "_keys_of", failing_for_merges)
+        operations = [merge(2, FIRST), update_by_key(2, ONLY_STATE), update_by_key(1, ONLY_STATE)]
+        done = await batch(world.nodes[1], operations, idempotency_key=idempotency_key)
+        assert [isinstance(outcome, Overloaded) for outcome in done] == [True, True, False]
+
+    play(1, scenario)
+
+
+def test_a_stored_response_answers_no_repeat_that_has_yet_to_run(monkeypatch):
+    send, sent = Delivery.transaction, set()
+
+    async def send_first_three(delivery, item, deadline):
+        if item.dedupe not in sent and len(sent) == 4:  # the batch itself has a record too
+            raise Conflict("a lock is held")
+        sent.add(item.dedupe)
+        return await send(delivery, item, deadline)
+
+    async def scenario(world):
+        await with_users(world)
+        operations = [merge(1, {"n": 1})] * 5
+        with monkeypatch.context() as patch:
+            patch.setattr(Delivery, "transaction", send_first_three)
+            first = await batch(world.nodes[1], operations, idempotency_key="key")
+        assert [isinstance(outcome, Conflict) for outcome in first] == [False] * 3 + [True] * 2
+        await cypher(world.nodes[0], "MATCH (u:User {id: 1}) DELETE u")
+        await batch(world.nodes[2], operations, idempotency_key="key")
+        assert await cypher(world.nodes[0], "MATCH (u:User {id: 1}) RETURN u.n") == [[1]]
+
+    play(1, scenario)
+
+
+def test_repeats_do_not_compete_for_locks_at_leaders_that_store_no_known_response(monkeypatch):
+    execute, running, overlaps = AtomicExecutor._execute, [], []
+
+    async def as_in_0_7_0(executor, item, deadline):
+        running.append(item)
+        overlaps.append(sum(bool(other.operations) for other in running))
+        try:
+            older_item = msgspec.structs.replace(item, known_results=[])
+            return await execute(executor, older_item, deadline)
+        finally:
+            running.remove(item)
+
+    async def scenario(world):
+        await with_users(world)
+        monkeypatch.setattr(AtomicExecutor, "_execute", as_in_0_7_0)
+        done = await batch(world.nodes[1], [merge_edge({"n": 1})] * 12, idempotency_key="key")
+        assert all(isinstance(outcome, OperationResult) for outcome in done)
+        assert max(overlaps) == 1
+
+    play(1, scenario)
+
+
+@pytest.mark.parametrize("idempotency_key", [None, "key"])
+def test_a_repeat_takes_a_unique_value_that_the_batch_has_released(idempotency_key):
+    async def scenario(world):
+        await with_emails(world)
+        await batch(world.nodes[1], [merge(number, {}) for number in range(3, 8)])
+        for heir in range(3, 8):
+            taking, release = update_by_key(heir, {"email": 2}), merge(heir - 1, {"email": None})
+            options = {"idempotency_key": idempotency_key and f"key {heir}"}
+            done = await batch(world.nodes[1], [taking, release, taking], **options)
+            assert isinstance(done[2], OperationResult), heir
 
     play(1, scenario)
 
