@@ -334,6 +334,12 @@ class Reads(Protocol):
         """
         ...
 
+    async def prefetch_links(
+        self, nodes: Iterable[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> bool:
+        """Cache what :meth:`expand` reads for ``nodes``. Return False if that is too much."""
+        ...
+
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:

@@ -6,8 +6,10 @@ rows are discarded, so a lookup that it misses or adds affects only speed.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from typing import Any, Final, cast
 
 from cluster_core.cypher.planner.plan_builder import Statement
@@ -18,31 +20,39 @@ from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
 __all__ = ["prefetch_plan"]
 
 _LOOKUPS: Final = (scans.Seek, expand.Connect)
+_HOPS: Final = (expand.Expand, expand.ExpandJoin, expand.Degree)
 _ROW_OPERATORS: Final = (rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind)
 _WRITES: Final = (updates.Write, updates.Delete)
-_NESTING: Final = (
-    merge.Merge,
-    merge.KeyedMerge,
-    calls.Apply,
-    calls.ApplyWrites,
-    calls.Choose,
-    calls.Union,
-)
+_BINDING: Final = (merge.Merge, merge.KeyedMerge, calls.Apply, calls.Choose)
+_NESTING: Final = (*_BINDING, calls.ApplyWrites, calls.Union)
 
 
-def prefetch_plan(pipeline: Pipeline, statement: Statement) -> Pipeline:
-    plan, needed, _ = _reads_of(pipeline, statement)
+def prefetch_plan(pipeline: Pipeline, statement: Statement, *, hops: bool = False) -> Pipeline:
+    """With ``hops``, include subquery expressions, and the first hop of each pattern."""
+    plan, needed, _ = _reads_of(pipeline, statement, hops)
     return plan[:needed]
 
 
-def _reads_of(pipeline: Pipeline, statement: Statement) -> tuple[list[Operator], int, bool]:
+def _reads_of(
+    pipeline: Pipeline, statement: Statement, hops: bool
+) -> tuple[list[Operator], int, bool]:
     """Return the reads, their number up to the last lookup, and True if none is left out."""
     plan: list[Operator] = []
     needed, has_called = 0, False
-    for operator in pipeline:
+    for index, operator in enumerate(pipeline):
+        for branch in _branches(operator, hops):
+            inner, lookups, is_whole = _reads_of(branch, statement, hops)
+            binds = is_whole and operator.stage in _BINDING
+            subplan = Subplan(inner if binds else inner[:lookups], statement.slot(), True)
+            stage = partial(calls.Apply, calls.Application(subplan, binds, binds), False)
+            plan.append(replace(operator, stage=calls.Apply, open=stage))
+            needed = len(plan) if lookups else needed
         if operator.stage in _LOOKUPS:
             plan.append(operator)
             needed = len(plan)
+        elif hops and operator.stage in _HOPS:
+            plan += _hop_reads(operator, pipeline[index + 1 :])
+            return plan, len(plan), False
         elif operator.stage is ProcedureCall and (procedure := _arguments(operator)[0]).writes:
             lookup = partial(ProcedureLookup, *_arguments(operator))
             plan.append(replace(operator, stage=ProcedureLookup, open=lookup))
@@ -51,17 +61,23 @@ def _reads_of(pipeline: Pipeline, statement: Statement) -> tuple[list[Operator],
             continue  # it may test what the call writes
         elif operator.stage in _ROW_OPERATORS or _is_constant_scan(operator):
             plan.append(operator)
-        elif operator.stage in _NESTING:
-            for branch in operator.inner if operator.stage is calls.Union else operator.inner[:1]:
-                inner, lookups, is_whole = _reads_of(branch, statement)
-                binds = is_whole and operator.stage not in (calls.Union, calls.ApplyWrites)
-                subplan = Subplan(inner if binds else inner[:lookups], statement.slot(), True)
-                stage = partial(calls.Apply, calls.Application(subplan, binds, binds), False)
-                plan.append(replace(operator, stage=calls.Apply, open=stage))
-                needed = len(plan) if lookups else needed
-        elif operator.stage not in _WRITES:
+        elif operator.stage not in _WRITES + _NESTING:
             return plan, needed, False
     return plan, needed, True
+
+
+def _branches(operator: Operator, hops: bool) -> Sequence[Pipeline]:
+    if operator.stage is calls.Union or (hops and operator.stage in _ROW_OPERATORS):
+        return operator.inner
+    return operator.inner[:1] if operator.stage in _NESTING else ()
+
+
+def _hop_reads(hop: Operator, following: Pipeline) -> list[Operator]:
+    """The hop itself runs only for expressions after it, which load the records that they read."""
+    stage = partial(expand.PrefetchLinks, _arguments(hop)[0])
+    links = replace(hop, stage=expand.PrefetchLinks, open=stage)
+    readers = [*takewhile(lambda step: step.stage in _ROW_OPERATORS and not step.inner, following)]
+    return [links, hop, *readers] if readers else [links]
 
 
 def _arguments(operator: Operator) -> tuple[Any, ...]:

@@ -13,7 +13,13 @@ from typing import Any, Final, assert_never
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.logical.analysis import end_references, is_pure, is_repeatable, slots_read
+from cluster_core.cypher.logical.analysis import (
+    end_references,
+    is_pure,
+    is_repeatable,
+    slots_bound,
+    slots_read,
+)
 from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.early_reads import subjects_in
@@ -51,6 +57,7 @@ from cluster_core.cypher.runtime.compiled.tiering import CompiledRead
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators import calls, rows, updates
+from cluster_core.cypher.runtime.operators.expand import Expand
 from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
@@ -63,7 +70,10 @@ from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
 
-_STATELESS: Final = (ProcedureCall, rows.Filter, rows.Project, rows.Unwind, Seek, calls.Apply)
+_STATELESS: Final = (
+    *(rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind),
+    *(ProcedureCall, Seek, Expand, calls.Apply),
+)
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
@@ -492,9 +502,11 @@ def _call_loop(clauses: list[bound_tree.Clause], builder: PlanBuilder) -> None:
     inner.feeds_writes = builder.feeds_writes
     _clauses(clauses, inner, Demand())
     together = all(operator.stage in _STATELESS for operator in inner.operators)
-    lookups = prefetch_plan(inner.operators, inner.statement)
-    if together and len(lookups) == 1:  # the call gets whole batches, and prefetches itself
-        lookups = ()
+    lookups = prefetch_plan(inner.operators, inner.statement, hops=True)
+    call, *readers = clauses
+    is_read = any(slots_bound(call) & slots_read(clause) for clause in readers)
+    if together and (len(lookups) == 1 or not is_read):
+        lookups = lookups[1:]  # the call gets whole batches, and prefetches itself
     subplan = replace(inner.subplan(), together=together)
     application = calls.Application(subplan, True, prefetch=lookups)
     builder.add("Apply", "", partial(calls.ApplyWrites, application, subjects_in(clauses)))

@@ -23,6 +23,7 @@ from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.index_candidates import RECORDS_PER_SEEK
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
+from cluster_core.coordinator.statements.writes.adjacency_cache import AdjacencyCache
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import (
     Elements,
@@ -109,12 +110,14 @@ class WriteOverlay:
         self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
         self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
+        self._adjacency = AdjacencyCache(snapshot_reader, elements.weigh)
         self._cached_weight = 0
 
     def forget(self) -> None:
         """Drop all that is cached of the snapshot, which is about to be replaced."""
         self._scanned, self._sought, self._owners, self._paired = {}, {}, {}, {}
         self._weigh_cached(-self._cached_weight)
+        self._adjacency.clear()
 
     def _weigh_cached(self, weight: int) -> None:
         self._cached_weight += weight
@@ -427,13 +430,24 @@ class WriteOverlay:
         if self._changes.touched:
             stored = [one for one in stored if len(one) == ID_BYTES]
         labels = None if types is None else tuple(filter(self._is_label, types))
-        if stored and labels != ():
+        if (cached := self._adjacency.get(stored, direction, labels)) is not None:
+            for links in map(self._changes.without_deleted, cached):
+                if links.edges:
+                    yield links if typed else links._replace(types=())
+        elif stored and labels != ():
             hop = Hop(direction=direction, labels=labels, labelled=typed)
             async for links in self._snapshot_reader.adjacent(stored, hop, first):
                 if (left := self._changes.without_deleted(links)).edges:
                     yield left
         for links in own:
             yield links
+
+    async def prefetch_links(
+        self, nodes: Iterable[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> bool:
+        stored = [node for node in nodes if len(node) == ID_BYTES]
+        labels = None if types is None else tuple(filter(self._is_label, types))
+        return labels != () and await self._adjacency.prefetch(stored, direction, labels)
 
     def relationships_in(self, links: Links) -> list[Relationship]:
         """Return the relationships of ``links``, which must have types."""

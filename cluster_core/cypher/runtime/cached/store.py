@@ -118,6 +118,7 @@ class CachedStore:
     scan = _forwarded(Store.scan)
     count = _forwarded(Store.count)
     count_by_label = _forwarded(Store.count_by_label)
+    prefetch_links = _forwarded(Store.prefetch_links)
     seek = _forwarded(Store.seek)
     key_owners = _forwarded(Store.key_owners)
     by_digest = _forwarded(Store.by_digest)

@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.pipeline import (
     flow_batches,
     prefetch,
 )
-from cluster_core.cypher.runtime.vectors import Numbers, integers
+from cluster_core.cypher.runtime.vectors import Numbers, Scalar, integers
 
 _BUFFERED_MAX: Final = 10 * BATCH
 """Up to this many rows are buffered to restore the order of their input rows."""
@@ -47,10 +47,30 @@ class Application:
     optional: bool = False
     prefetch: Pipeline = ()
 
-    async def apply(
+    def apply(
         self, run: ExecutionContext, batch: Batch, buffered_max: int = _BUFFERED_MAX
     ) -> AsyncGenerator[Batch, None]:
         """Yield the output. If the rows run together, it is ordered only up to ``buffered_max``."""
+        if len(batch) == 1:
+            return self._apply_to_row(run, batch)
+        return self._apply_to_rows(run, batch, buffered_max)
+
+    async def _apply_to_row(
+        self, run: ExecutionContext, batch: Batch
+    ) -> AsyncGenerator[Batch, None]:
+        passes_through = self.optional or not self.returns
+        async with aclosing(self.subplan.flow(run, batch)) as outputs:
+            async for output in outputs:
+                if self.returns:
+                    passes_through = False
+                    yield output
+        if passes_through:
+            (unanswered := batch.copy()).set(self.subplan.tag, Scalar(0, 1))
+            yield unanswered
+
+    async def _apply_to_rows(
+        self, run: ExecutionContext, batch: Batch, buffered_max: int
+    ) -> AsyncGenerator[Batch, None]:
         if self.prefetch:
             await prefetch(self.prefetch, run, batch.rows())
         answered = np.zeros(len(batch), np.bool_)
@@ -66,7 +86,7 @@ class Application:
                 answered[tags := integers(output.column(self.subplan.tag))] = True
                 held.append(output)
                 held_rows += len(output)
-                if len(batch) == 1 or held_rows > buffered_max:
+                if held_rows > buffered_max:
                     if not self.subplan.together and tags[-1]:  # all earlier rows have ended
                         held = list(self._merged(held, batch, answered[: tags[-1]]))
                     while held:

@@ -141,6 +141,19 @@ class ExpandJoin(Expand):
 
 
 @dataclass
+class PrefetchLinks(Stage):
+    """Precedes a hop in a prefetch plan. It passes on one row for each node that it has cached."""
+
+    hop: HopSpec
+
+    async def feed(self, rows: Rows) -> Batches:
+        hop = self.hop
+        by_node = {row[hop.near].id: row for row in with_nodes(rows, hop.near)}
+        if await self.run.store.prefetch_links(by_node, hop.direction, hop.types):
+            yield list(by_node.values())
+
+
+@dataclass
 class Connect(Stage):
     """Expand-into: finds the relationships between two bound nodes."""
 

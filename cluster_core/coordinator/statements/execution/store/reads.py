@@ -111,6 +111,11 @@ class StoreReads(StoreBase):
     ) -> AsyncGenerator[Links, None]:
         return self._overlay.expand(nodes, direction, types, typed, first)
 
+    async def prefetch_links(
+        self, nodes: Iterable[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> bool:
+        return await self._overlay.prefetch_links(nodes, direction, types)
+
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
