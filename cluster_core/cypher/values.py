@@ -7,6 +7,7 @@ never mutated. Links, temporal values and points use the classes of stored prope
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Flag, auto
 from types import NoneType
 from typing import Any, Final, TypeAlias
@@ -27,6 +28,7 @@ from cluster_core.graph.model.values import Link, Value
 
 __all__ = [
     "KINDS",
+    "NESTED",
     "Datum",
     "Element",
     "Kind",
@@ -36,6 +38,7 @@ __all__ = [
     "Relationship",
     "kind_of",
     "lacks_properties",
+    "with_elements",
 ]
 
 Datum: TypeAlias = Any
@@ -277,3 +280,25 @@ def lacks_properties(kind: Kind) -> str:
 def kind_of(value: Datum) -> Kind:
     """Return the type of ``value``; for null, ``Kind.ANY``."""
     return KINDS[type(value)]
+
+
+NESTED: Final = frozenset((list, dict, Node, Relationship, Path))
+"""The types of the values that may be or contain elements."""
+
+
+def with_elements(
+    value: Datum, other: Callable[[Any], Datum], path: Callable[[Any, Any], Datum] = Path
+) -> Datum:
+    """Return ``value`` with each element replaced by the result of ``other``."""
+    kind = type(value)
+    if kind not in NESTED:
+        return value
+    if kind is list:
+        if NESTED.isdisjoint(map(type, value)):
+            return value
+        return [with_elements(item, other, path) for item in value]
+    if kind is dict:
+        return {key: with_elements(item, other, path) for key, item in value.items()}
+    if kind is Path:
+        return path(list(map(other, value.nodes)), list(map(other, value.relationships)))
+    return other(value)

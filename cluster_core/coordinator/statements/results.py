@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final
 
@@ -11,7 +11,15 @@ from msgspec.structs import astuple, replace
 
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.cypher.statements import CypherResult, Effects
-from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
+from cluster_core.cypher.values import (
+    NESTED,
+    Datum,
+    Element,
+    Node,
+    Path,
+    Relationship,
+    with_elements,
+)
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.value_gates import are_points_allowed
 from cluster_core.graph.model.values import encode_message, encode_within, message_decoder
@@ -25,7 +33,6 @@ __all__ = [
     "encode_stored_result",
     "load_record",
     "stamp",
-    "with_elements",
 ]
 
 STORED_BYTES_MAX: Final = 64 << 10
@@ -33,14 +40,13 @@ STORED_BYTES_MAX: Final = 64 << 10
 ROWS_MAX: Final = 1_000
 """A result with more rows is assumed to be too large, without being encoded."""
 
-_NESTED: Final = frozenset((list, dict, Node, Relationship, Path))
 _NODE, _RELATIONSHIP, _PATH = range(3)
 """Integer map keys that mark encoded elements. Cypher maps have only string keys."""
 
 
 def are_scalars(rows: list[list[Datum]]) -> bool:
     """Return True if no value in ``rows`` is an element or a container."""
-    return _NESTED.isdisjoint(map(type, chain.from_iterable(rows)))
+    return NESTED.isdisjoint(map(type, chain.from_iterable(rows)))
 
 
 def elements_in(value: Datum) -> Iterator[Element]:
@@ -48,7 +54,7 @@ def elements_in(value: Datum) -> Iterator[Element]:
     open_ = [[value]]
     while open_:
         items = open_.pop()
-        if _NESTED.isdisjoint(map(type, items)):
+        if NESTED.isdisjoint(map(type, items)):
             continue
         for item in items:
             kind = type(item)
@@ -60,24 +66,6 @@ def elements_in(value: Datum) -> Iterator[Element]:
                 open_.append(list(item.values()))
             elif kind is Path:
                 open_ += (item.nodes, item.relationships)
-
-
-def with_elements(
-    value: Datum, other: Callable[[Any], Datum], path: Callable[[Any, Any], Datum] = Path
-) -> Datum:
-    """Return ``value`` with each element replaced by the result of ``other``."""
-    kind = type(value)
-    if kind not in _NESTED:
-        return value
-    if kind is list:
-        if _NESTED.isdisjoint(map(type, value)):
-            return value
-        return [with_elements(item, other, path) for item in value]
-    if kind is dict:
-        return {key: with_elements(item, other, path) for key, item in value.items()}
-    if kind is Path:
-        return path(list(map(other, value.nodes)), list(map(other, value.relationships)))
-    return other(value)
 
 
 def element_of(record: Entity) -> Element:

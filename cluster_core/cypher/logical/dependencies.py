@@ -24,7 +24,7 @@ from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.analysis import expressions_of, nested_in, operators_of
 from cluster_core.cypher.logical.assumptions import Assumptions
-from cluster_core.cypher.logical.operators import Deduplicate
+from cluster_core.cypher.logical.operators import Deduplicate, Frozen
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
@@ -461,6 +461,9 @@ class Dependencies:
         match part:
             case tree.MapProjection(subject, True) | tree.Call("keys" | "properties", [subject]):
                 return self._properties(subject, None)
+            case Frozen(subject):
+                found = self._properties(subject, None)
+                return found | {("label", None)} if ("node property", None) in found else found
             case tree.HasLabels(_, labels):
                 return {("label", name) for name in _labels_in(labels)}
             case tree.HasDynamicLabels() | tree.Call("labels"):

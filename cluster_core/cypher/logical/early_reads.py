@@ -11,6 +11,7 @@ from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.logical.analysis import expressions_of
+from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.procedures import Procedure
@@ -25,6 +26,7 @@ def subject_of(read: Expression) -> int | None:
     match read:
         case (
             tree.Property(Slot(slot))
+            | Frozen(Slot(slot))
             | tree.HasLabels(Slot(slot))
             | tree.Call("keys" | "labels" | "properties", [Slot(slot)])
         ):

@@ -63,6 +63,7 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
 from cluster_core.cypher.logical.early_reads import EarlyReads, subject_of, with_reads
+from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
@@ -80,7 +81,7 @@ def make_calls_lazy(query: Query, info: StatementInfo) -> None:
         clauses = operators_of(query)
         parts = chain.from_iterable(map(_parts, clauses))
         deletes = _effects(clauses).deletes or any(isinstance(part, Delete) for part in parts)
-        _Rewriter(info, Dependencies(query, info), deletes).rewrite(query)
+        _Rewriter(info, Dependencies(query, info), deletes).rewrite_statement(query)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +92,35 @@ class _Rewriter:
     """The statement may delete an element, so an early read of it could fail."""
     may_choose: bool = True
     """False within a choice, since each one doubles the plan."""
+
+    def rewrite_statement(self, query: Query) -> None:
+        """Returning an element reads all of it, so a window may include that read too."""
+        branch, reads = query.branches[0], EarlyReads(self.info)
+        columns = {name: reads.add(value).index for name, value in self._returned(query)}
+        if not columns:
+            self.rewrite(query)
+            return
+        branch.append(result := Projection(reads.values))
+        self.rewrite(query)
+        if branch[-1] == result:  # it follows all calls
+            branch.pop()
+        else:
+            query.columns = query.columns | columns
+
+    def _returned(self, query: Query) -> Iterator[tuple[str, Frozen]]:
+        """Yield the columns whose elements a call may change.
+
+        The caller of dynamic Cypher needs the elements themselves, and so do inner transactions.
+        """
+        branch, *others = query.branches
+        if others or self.info.has_element_parameters or self.info.writes_in_transactions:
+            return
+        effects, last = _effects(branch), branch[-1]
+        values = dict(last.values) if isinstance(last, Projection) and last.is_map else {}
+        for name, slot in query.columns.items():
+            read = Frozen(alias if isinstance(alias := values.get(slot), Slot) else Slot(slot))
+            if effects.is_seen_by(self.dependencies.of_values([read])):
+                yield name, read
 
     def rewrite(self, query: Query) -> None:
         for branch in query.branches:
@@ -217,9 +247,11 @@ class _Rewriter:
         """
         effects = _effects(clauses[:size])
         unrelated = {slot for clause in clauses[1:] for slot in _unrelated_nodes(clause, effects)}
+        skips_work = not all(isinstance(clause, Filter | Projection) for clause in clauses[size:])
 
         def blanked(read: Expression) -> Expression:
             is_settled = subject_of(read) in unrelated and not isinstance(read, tree.HasLabels)
+            is_settled |= skips_work and isinstance(read, Frozen)  # not worth losing the batches
             return Constant(None) if is_settled or self._may_move(clauses, size, read) else read
 
         own = self._of_clauses([with_reads(clause := clauses[-1], blanked)])

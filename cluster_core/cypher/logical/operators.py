@@ -38,6 +38,7 @@ __all__ = [
     "CallSubquery",
     "Deduplicate",
     "Filter",
+    "Frozen",
     "Match",
     "Operator",
     "Prefilter",
@@ -55,3 +56,11 @@ class Prefilter(Expression):
 
     PARTS = ("condition",)
     condition: Expression
+
+
+@dataclass(slots=True)
+class Frozen(Expression):
+    """A value whose elements are copies that no write changes. Only the result may use it."""
+
+    PARTS = ("value",)
+    value: Expression

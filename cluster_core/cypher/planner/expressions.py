@@ -12,7 +12,7 @@ from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
-from cluster_core.cypher.logical.operators import Prefilter
+from cluster_core.cypher.logical.operators import Frozen, Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
@@ -54,6 +54,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return BatchedFunction(call.procedure, arguments, expression.start)
         case Nested():
             return builder.statement.nested(expression, builder)
+        case Frozen(value):
+            return evaluators.ElementCopies(evaluator_of(value, builder))
         case Prefilter(condition):
             return evaluators.Tolerant(evaluator_of(condition, builder))
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():

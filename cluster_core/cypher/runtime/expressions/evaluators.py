@@ -12,6 +12,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
@@ -40,7 +41,7 @@ from cluster_core.cypher.runtime.expressions.closures import ERROR_WORK, Closure
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
-from cluster_core.cypher.values import Datum, Element, NotLoaded, Relationship
+from cluster_core.cypher.values import Datum, Element, NotLoaded, Relationship, with_elements
 from cluster_core.errors import TooLarge
 
 KERNEL_ROWS_MIN: Final = 64
@@ -345,3 +346,18 @@ class Collect(BatchEvaluator):
             if not self.only_first:
                 return await builder.finished()
             return Objects([items[0] if items else None for items in await builder.lists()])
+
+
+@dataclass(frozen=True, slots=True)
+class ElementCopies(Evaluator):
+    """Evaluates ``Frozen``. An unloaded element is unchanged, so its copy may be loaded later."""
+
+    source: Evaluator
+
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        copies = []
+        for value in await self.source.column(run, rows):
+            run.take(passing=run.examine(value))
+            copies.append(with_elements(value, copy))
+            await run.spend(2)
+        return copies

@@ -6,6 +6,8 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.writes import adjacency_cache
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.runtime.operators.updates import Write
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -89,3 +91,51 @@ async def test_the_lookups_of_a_later_call_are_prefetched(server, monkeypatch):
     second = "CALL apoc.merge.node(['T'], {k: -i}) YIELD node RETURN count(*)"
     assert await column(server, f"{LITERAL} WITH * WHERE n.v > 0 {second}", count=50) == [50]
     assert len(lookups) == 2
+
+
+@pytest.mark.parametrize("is_too_large", [False, True])
+@pytest.mark.parametrize(
+    "clauses",
+    [
+        "RETURN i, COUNT { (n)--() }",
+        "MATCH (n)--(:P) RETURN i, count(*)",
+        "OPTIONAL MATCH (n)-[r:R]->() RETURN i, count(r)",
+    ],
+)
+async def test_a_hop_after_a_call_is_prefetched(server, monkeypatch, clauses, is_too_large):
+    await column(server, "CREATE (:P)<-[:R {old: true}]-(:T {k: i})-[:R]->(:P)", count=10)
+    statement = f"""MATCH ()-[old:R {{old: true}}]->() DELETE old WITH count(*) AS deleted
+        UNWIND range(0, 19) AS i MATCH (n:T {{k: 1 + i % 10}}) CREATE (p:P) WITH *
+        CALL apoc.merge.relationship(n, 'R', {{}}, {{}}, p) YIELD rel {clauses}"""
+    if is_too_large:
+        monkeypatch.setattr(adjacency_cache, "LINKS_MAX", 4)
+    reads = calls_of(monkeypatch, SnapshotReader, "adjacent")
+    loads = calls_of(monkeypatch, SnapshotReader, "entities")
+    assert sorted(await rows_of(server, statement)) == [[i, 2 + i // 10] for i in range(20)]
+    assert (len(reads) + len(loads) >= 10) == is_too_large
+
+
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        ("RETURN n", [1, 2, 3]),
+        ("CREATE (:P) RETURN n AS node", [1, 2, 3]),
+        (
+            "CALL apoc.merge.relationship(n, 'R', {}, {v: i}, n, {v: i}) YIELD rel RETURN rel",
+            [1, 2, 3],
+        ),
+        ("SET n.w = i RETURN n", [3, 2, 3]),
+        ("RETURN n ORDER BY i", [3, 2, 3]),
+    ],
+)
+async def test_a_returned_element_has_the_state_of_its_row(server, clauses, expected):
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    for _ in ("created", "matched"):
+        result = await server.execute_cypher(f"UNWIND range(1, 3) AS i {LITERAL} {clauses}")
+        records = [element.record for (element,) in result.rows]
+        assert [record.properties["v"] for record in records] == expected
+        stored = await server.execute_cypher(
+            "MATCH (n:T {v: 3}) OPTIONAL MATCH (n)-[r]->() RETURN coalesce(r, n)"
+        )
+        assert records[0].digest == records[2].digest
+        assert records[2].version == stored.rows[0][0].record.version

@@ -8,13 +8,12 @@ from msgspec.structs import asdict
 
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
-from cluster_core.coordinator.statements.results import with_elements
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.store import BatchOutcome, BatchWork
-from cluster_core.cypher.values import Datum, Element, Relationship
+from cluster_core.cypher.values import Datum, Element, Relationship, with_elements
 from cluster_core.errors import InvalidRequest
 
 __all__ = ["StoreBatching"]

@@ -16,11 +16,10 @@ from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
-from cluster_core.coordinator.statements.results import with_elements
 from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
-from cluster_core.cypher.values import Datum, Element, Relationship
+from cluster_core.cypher.values import Datum, Element, Relationship, with_elements
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["StoreCacheAccess"]

@@ -14,11 +14,10 @@ from cluster_core.coordinator.statements.results import (
     are_scalars,
     element_of,
     elements_in,
-    with_elements,
 )
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.cypher.values import Datum, Element, Node
+from cluster_core.cypher.values import Datum, Element, Node, Relationship, with_elements
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.work import properties_work
 
@@ -47,6 +46,11 @@ class SnapshotStore(StoreSchema, StoreSnapshots, StoreBatching, StoreServices):
             presented += with_elements(some, lambda one: copies[id(one)]) if copies else some
         return presented
 
+    def _original(self, element: Element) -> Element:
+        if isinstance(element, Relationship):
+            return self.relationship(element.id, element.type, element.source, element.target)
+        return self.node(element.id)
+
     async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
         """Copy the elements of a result. A read-only store needs no copies."""
         time_slice = TimeSlice(PAGE_MAX)
@@ -54,6 +58,8 @@ class SnapshotStore(StoreSchema, StoreSnapshots, StoreBatching, StoreServices):
             if self.snapshot_reader.read_tracker is None:
                 self.digest_of(element)  # raises if it was deleted
             elif id(element) not in copies:
+                if element.record is None and (original := self._original(element)) is not element:
+                    self.digest_of(original)  # a frozen copy must not become the first version
                 copy = copies[id(element)] = element_of(self.cids.record_of(element))
                 copy.deleted = element.deleted
                 time_slice.work += properties_work(element.properties) - 1
