@@ -141,11 +141,12 @@ class _Rewriter:
         """Return the index of the first clause before which Neo4j may have a barrier.
 
         It puts one where it expects the fewest rows. For a conflict with a clause before the call,
-        that is before the call too, unless a selective filter follows. An untyped variable could be
-        an element, so its use conflicts with a creation.
+        that is before the call too, unless a selective filter follows or the call is in a subquery
+        that adds no rows. An untyped variable could be an element, so its use
+        conflicts with a creation.
         """
         earlier = self._of_clauses(branch[max(0, start - DISTANCE_MAX) : start])
-        window = Footprint()
+        window, adds_no_rows = Footprint(), _adds_no_rows(branch[start])
         is_narrowed = is_untyped = has_created = False
         for index, clause in enumerate(branch[start : start + DISTANCE_MAX], start):
             own = self._of_clauses([clause])
@@ -155,6 +156,7 @@ class _Rewriter:
                 _is_eager(clause)
                 or _conflict(window, own)
                 or (is_narrowed and (creates or _conflict(earlier, own)))
+                or (adds_no_rows and _conflict(earlier, own))
                 or (is_untyped and creates)
                 or (has_created and own.map_keys)
                 or (has_written and isinstance(clause, Match | Unwind | CallProcedure))
@@ -247,7 +249,9 @@ class _Rewriter:
         """
         effects = _effects(clauses[:size])
         unrelated = {slot for clause in clauses[1:] for slot in _unrelated_nodes(clause, effects)}
-        skips_work = not all(isinstance(clause, Filter | Projection) for clause in clauses[size:])
+        skips_work = not all(
+            isinstance(clause, Filter | Projection | CallProcedure) for clause in clauses[size:]
+        )
 
         def blanked(read: Expression) -> Expression:
             is_settled = subject_of(read) in unrelated and not isinstance(read, tree.HasLabels)
@@ -360,6 +364,17 @@ def _is_eager(clause: Clause) -> bool:
         isinstance(part, Delete | LoadCsv)
         or (isinstance(part, CallProcedure) and part.procedure.in_transactions)
         for part in _parts(clause)
+    )
+
+
+def _adds_no_rows(clause: Clause) -> bool:
+    """Return True for a subquery without columns, or with an aggregation of all its rows."""
+    return isinstance(clause, CallSubquery) and (
+        not clause.query.columns
+        or any(
+            isinstance(part, Projection) and part.aggregates and not part.values
+            for part in children(clause)
+        )
     )
 
 

@@ -139,3 +139,10 @@ async def test_a_returned_element_has_the_state_of_its_row(server, clauses, expe
         )
         assert records[0].digest == records[2].digest
         assert records[2].version == stored.rows[0][0].record.version
+
+
+@pytest.mark.parametrize("ending", ["", "RETURN count(*) AS calls"])
+async def test_a_barrier_follows_a_subquery_that_adds_no_rows(server, ending):
+    result = await server.execute_cypher(f"""UNWIND [1, 2] AS i MERGE (n:V) SET n.w = i WITH *
+        CALL (n, i) {{ CALL db.create.setNodeVectorProperty(n, 'e', [i, 1]) {ending} }} RETURN n""")
+    assert [node.properties["e"][0] for (node,) in result.rows] == [2, 2]
