@@ -26,7 +26,8 @@ class Suspect(NamedTuple):
     aspect: str
     schedule: Schedule
     release: str
-    neo4j: Trace
+    reference: Trace
+    """Neo4j's. With a JSON batch, a run of the release that the subject may end like."""
     previous: Trace
     subject: Trace
 
@@ -70,7 +71,8 @@ def _waits_instead_of_failing(suspect: Suspect) -> bool:
     return (
         suspect.aspect == "waits"
         and any(result.error.endswith(".Outdated") for result in suspect.previous.results)
-        and suspect.subject.ending == suspect.neo4j.ending
+        and suspect.previous.ending != suspect.reference.ending
+        and suspect.subject.ending == suspect.reference.ending
     )
 
 

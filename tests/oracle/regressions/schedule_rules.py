@@ -39,6 +39,7 @@ def judge(
 
 def judge_without_neo4j(
     schedule: Schedule,
+    release: str,
     serial: Callable[[], Iterable[Trace]],
     previous: list[Trace],
     subject: list[Trace],
@@ -46,7 +47,7 @@ def judge_without_neo4j(
     """``serial`` returns the previous release's :func:`serial_traces`."""
     if not previous:
         return [Deviation("not compared yet", 0, ())]
-    return against_all(partial(_changes, schedule, serial), previous, subject)
+    return against_all(partial(_changes, schedule, release, serial), previous, subject)
 
 
 def serial_traces(schedule: Schedule, run: Callable[[Schedule], Trace]) -> Iterator[Trace]:
@@ -71,24 +72,36 @@ def _regressions(
             found[_aspect(expected, actual)] = _contrast(expected, actual)
     if previous.ending == neo4j.ending:
         found = _other_ending(previous, subject) | found
-    conflicts = {}
-    for aspect in [*found]:
-        if name := conflict_of(Suspect(aspect, schedule, release, neo4j, previous, subject)):
-            conflicts[CONFLICT + name] = found.pop(aspect)
-    return _reported(schedule, found) | conflicts
+    return _classified(Suspect("", schedule, release, neo4j, previous, subject), found)
 
 
 def _changes(
-    schedule: Schedule, serial: Callable[[], Iterable[Trace]], previous: Trace, subject: Trace
+    schedule: Schedule,
+    release: str,
+    serial: Callable[[], Iterable[Trace]],
+    previous: Trace,
+    subject: Trace,
 ) -> dict[str, list[str]]:
-    found = _other_ending(previous, subject)
-    if found and subject.ending in (trace.ending for trace in serial()):
-        found = {}
+    reference = previous
+    if subject.ending != previous.ending:
+        reference = next((trace for trace in serial() if trace.ending == subject.ending), previous)
+    found = _other_ending(reference, subject)
     if (index := _common_events(previous, subject)) < len(previous.events):
         expected, actual = previous.events[index], subject.events[index]
         if actual.waits and actual.step not in previous.waited:
             found["waits"] = _contrast(expected, actual)
-    return _reported(schedule, found)
+    return _classified(Suspect("", schedule, release, reference, previous, subject), found)
+
+
+def _classified(suspect: Suspect, found: dict[str, list[str]]) -> dict[str, list[str]]:
+    """Name each aspect in ``found`` as a listed conflict, or else as a kind of regression."""
+    conflicts, regressions = {}, {}
+    for aspect, lines in found.items():
+        if name := conflict_of(suspect._replace(aspect=aspect)):
+            conflicts[CONFLICT + name] = lines
+        else:
+            regressions[aspect] = lines
+    return _reported(suspect.schedule, regressions) | conflicts
 
 
 def _common_events(trace: Trace, other: Trace) -> int:

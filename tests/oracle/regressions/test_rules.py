@@ -172,7 +172,7 @@ def test_a_schedule_is_judged_by_three_parties(neo4j, previous, subject, expecte
     ],
 )
 def test_a_batch_ends_as_before_or_as_in_a_serial_order(previous, subject, expected):
-    judge = partial(schedule_rules.judge_without_neo4j, SCHEDULE, lambda: [trace()])
+    judge = partial(schedule_rules.judge_without_neo4j, SCHEDULE, "0.7.0", lambda: [trace()])
     assert judge([], [subject]), "the previous release must run"
     assert aspects(judge([previous], [subject])) == expected
 

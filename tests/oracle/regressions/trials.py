@@ -66,7 +66,7 @@ def schedule_trials(
             if schedule.needs_kotoba:
                 last = releases[0]
                 serial = cache(partial(list, schedule_rules.serial_traces(schedule, run_on[last])))
-                judge = partial(schedule_rules.judge_without_neo4j, schedule, serial)
+                judge = partial(schedule_rules.judge_without_neo4j, schedule, last, serial)
                 yield Trial(last, runs[last], runs[subject], judge)
                 continue
             neo4j = recording.get_trace(schedule)
