@@ -55,7 +55,7 @@ _STARTS: Final = {
     """),
     "ties": lines(f"""
         {_PAIRS} WITH * ORDER BY «{_TIED}¦x.id / 2»
-        {_PAIRS} WITH *, {{at: x.id, tag: «elementId(x)¦randomUUID()»}} AS m ORDER BY m.at
+        {_PAIRS} WITH *, {{at: x.id, tag: «elementId(x)¦randomUUID()»}} AS e ORDER BY e.at
     """),
     "a sorted list": lines(f"""
         MATCH (x:Item) WITH x ORDER BY x.id WITH collect(x) AS xs «{_UNWIND}¦{_INDEXED}» {_HOP}
