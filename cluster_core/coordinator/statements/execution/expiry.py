@@ -52,8 +52,6 @@ log = logging.getLogger("kotoba.expiry")
 
 PAGE_MAX: Final = 10_000
 """The ids that one search returns. Policies take turns, page by page."""
-PACED_BATCH_MAX: Final = 200
-"""Batches are smaller beside clients, whose requests may wait for a step."""
 BATCH_TIMEOUT_MS: Final = 10_000
 """A slower batch is halved. A single element gets the timeout of a statement."""
 LOCK_WAIT_S: Final = 0.5
@@ -202,7 +200,7 @@ class Sweeper:
         for page in pages:
             ids = [id_ for id_ in page.times_ms if id_ not in sweep.skipped]
             while ids:
-                size = PACED_BATCH_MAX if self._pacer.is_active else BATCH_MAX
+                size = ceil(BATCH_MAX * self._pacer.share)  # clients may wait for a step
                 await self._delete(sweep, ids[:size], page.values)
                 del ids[:size]
         if any(page.is_full for page in pages):
