@@ -19,7 +19,15 @@ from typing import Final, NamedTuple
 from benchmarks.harness.command import say
 from kotoba_server.daemon.dev_cluster import HOST, free_run
 
-__all__ = ["LTS", "NEWEST", "QUICK_START", "Neo4jMissing", "Neo4jServer", "neo4j_server"]
+__all__ = [
+    "LTS",
+    "NEWEST",
+    "QUICK_START",
+    "Neo4jMissing",
+    "Neo4jServer",
+    "class_path_of",
+    "neo4j_server",
+]
 
 LTS: Final = "5.26.30"
 NEWEST: Final = "2026.08.1"
@@ -83,7 +91,7 @@ def neo4j_server(
     (home / "neo4j.conf").write_text("".join(f"{k}={v}\n" for k, v in configuration.items()))
     java = _java(17 if version.startswith("5.") else 21)
     options = ("--add-opens=java.base/java.nio=ALL-UNNAMED", *jvm_options)
-    class_path = _class_path(version, with_apoc=with_apoc)
+    class_path = class_path_of(version, with_apoc=with_apoc)
     if with_apoc:
         _install_apoc(class_path, home / "plugins")
     command = [java, *options, "-cp", class_path, str(_HERE / "Server.java"), str(home)]
@@ -134,7 +142,8 @@ def _install_apoc(class_path: str, plugins: Path) -> None:
             shutil.copy(jar, plugins)
 
 
-def _class_path(version: str, *, with_apoc: bool = False) -> str:
+def class_path_of(version: str, *, with_apoc: bool = False) -> str:
+    """Return the libraries of a release, which Maven downloads on first use."""
     name = f"neo4j-{version}-apoc" if with_apoc else f"neo4j-{version}"
     listing = _HERE.parents[1] / ".venv/cache" / f"{name}.classpath"
     if listing.exists() and all(Path(j).is_file() for j in listing.read_text().split(os.pathsep)):

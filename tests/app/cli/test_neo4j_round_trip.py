@@ -11,7 +11,7 @@ from zoneinfo import available_timezones
 import pytest
 from neo4j import GraphDatabase
 
-from benchmarks.neo4j_server import _CLASS_PATH_GOAL, LTS, QUICK_START, _class_path, _java
+from benchmarks.neo4j_server import _CLASS_PATH_GOAL, LTS, QUICK_START, _java, class_path_of
 from benchmarks.operations.neo4j_import import elements
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -114,7 +114,7 @@ def tools(tmp_path_factory):
     java = _java(17), "--add-opens=java.base/java.nio=ALL-UNNAMED", *QUICK_START, "-cp"
     return {
         "cypher-shell": [*java, (folder / "jars").read_text(), "org.neo4j.shell.Main"],
-        "neo4j-admin": [*java, _class_path(LTS), "org.neo4j.cli.AdminTool"],
+        "neo4j-admin": [*java, class_path_of(LTS), "org.neo4j.cli.AdminTool"],
     }
 
 

@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import argparse
-import logging
 import random
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from itertools import chain, islice
+from multiprocessing import get_context
 from pathlib import Path
 
-from benchmarks.neo4j_server import LTS, Neo4jMissing
+from benchmarks.neo4j_server import LTS, Neo4jMissing, class_path_of
 from tests.oracle.cases import Case
 from tests.oracle.corpora import corpora_for, sample
-from tests.oracle.recording import CACHE, Recording
+from tests.oracle.recording import CACHE
 from tests.oracle.regressions import contexts, interleavings, overwrites, repeated_keys, trials
-from tests.oracle.regressions.confirmation import Findings
 from tests.oracle.regressions.workloads import workloads
-from tests.oracle.runs import record
 from tests.previous_release import CommitMissing
 
 
@@ -44,15 +43,13 @@ def main(arguments: list[str] | None = None) -> int:
     ]
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
     measured = drawn("workloads", workloads, options.workloads)
-    findings = Findings(options.samples)
-    with closing(Recording(options.cache, LTS, with_apoc=True)) as recording:
-        record([*map(contexts.without_plugin, cases)], recording, schedules)
-        for trial in chain(
-            cases and trials.case_trials(cases, recording, releases, subject),
-            schedules and trials.schedule_trials(schedules, recording, releases, subject),
-            measured and trials.workload_trials(measured, releases[0], subject),
-        ):
-            findings.examine(trial)
+    examine = partial(trials.examine, releases, subject, options.cache, options.samples)
+    class_path_of(LTS, with_apoc=True)  # one download for both processes
+    # The schedules spend much of their time waiting, so they run beside the rest.
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        beside = pool.submit(examine, schedules=schedules)
+        findings = examine(cases=cases, workloads=measured)
+        findings.update(beside.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"
         f" seed {options.seed}, {len(cases):,} cases, {len(schedules):,} schedules,"
@@ -84,7 +81,6 @@ def _parser() -> argparse.ArgumentParser:
 
 
 if __name__ == "__main__":
-    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
     sys.stdout.reconfigure(errors="backslashreplace")
     try:
         sys.exit(main())

@@ -62,6 +62,13 @@ class Findings:
                 return
             subject.append(next(trial.subject))
 
+    def update(self, other: Findings) -> None:
+        for kind, found in other.confirmed.items():
+            self.confirmed.setdefault(kind, []).extend(found)
+        self.similar += other.similar
+        self.conflicts += other.conflicts
+        self.unconfirmed += other.unconfirmed
+
     def lines(self) -> Iterator[str]:
         yield from (f"{kind}: {count}" for kind, count in sorted(self.conflicts.items()))
         for suspect in self.unconfirmed:

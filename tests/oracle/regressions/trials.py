@@ -6,29 +6,32 @@ the subject differs from Neo4j, so a further release costs little.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import cache, partial
-from itertools import tee
+from itertools import chain, tee
+from pathlib import Path
 from typing import Final
 
 import httpx
 
 from benchmarks.harness.usage import cpu_s
+from benchmarks.neo4j_server import LTS
 from tests.oracle.cases import Case
 from tests.oracle.database import Database, Outcome, connected
 from tests.oracle.isolation_tester import IsolationTester, isolation_tester
 from tests.oracle.recording import Recording
 from tests.oracle.regressions import cost_rules, schedule_rules, statement_rules
-from tests.oracle.regressions.confirmation import Trial
+from tests.oracle.regressions.confirmation import Findings, Trial
 from tests.oracle.regressions.contexts import PLUGINS, without_plugin
 from tests.oracle.regressions.interleavings import SERVER_OPTIONS
 from tests.oracle.regressions.workloads import Workload
-from tests.oracle.runs import bolt_url_of, by_graph, kotoba_cluster, kotoba_server
+from tests.oracle.runs import bolt_url_of, by_graph, kotoba_cluster, kotoba_server, record
 from tests.oracle.schedules import Schedule
 from tests.previous_release import PREVIOUS, PREVIOUS_REPORTS
 
-__all__ = ["RELEASES", "case_trials", "schedule_trials", "workload_trials"]
+__all__ = ["RELEASES", "examine"]
 
 RELEASES: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.6.0": "87a07ad", "0.5.0": "eb5939c"}
 """The commit of each, newest first. A subject of None is the working tree."""
@@ -39,7 +42,30 @@ _COST_PARTITIONS: Final = 8
 """So many that most operations with two keys span partitions."""
 
 
-def case_trials(
+def examine(
+    releases: Sequence[str],
+    subject: str | None,
+    recordings: Path,
+    samples: int,
+    *,
+    cases: Sequence[Case] = (),
+    schedules: Sequence[Schedule] = (),
+    workloads: Sequence[Workload] = (),
+) -> Findings:
+    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
+    findings = Findings(samples)
+    with closing(Recording(recordings, LTS, with_apoc=True)) as recording:
+        record([*map(without_plugin, cases)], recording, schedules)
+        for trial in chain(
+            cases and _case_trials(cases, recording, releases, subject),
+            schedules and _schedule_trials(schedules, recording, releases, subject),
+            workloads and _workload_trials(workloads, releases[0], subject),
+        ):
+            findings.examine(trial)
+    return findings
+
+
+def _case_trials(
     cases: Sequence[Case], recording: Recording, releases: Sequence[str], subject: str | None
 ) -> Iterator[Trial]:
     with ExitStack() as stack:
@@ -53,7 +79,7 @@ def case_trials(
                 yield Trial(release, runs_on[release](case), runs, judge, first_runs)
 
 
-def schedule_trials(
+def _schedule_trials(
     schedules: Sequence[Schedule],
     recording: Recording,
     releases: Sequence[str],
@@ -75,7 +101,7 @@ def schedule_trials(
                 yield Trial(release, runs[release], shared, judge)
 
 
-def workload_trials(
+def _workload_trials(
     workloads: Sequence[Workload], release: str, subject: str | None
 ) -> Iterator[Trial]:
     with _meter(release) as before, _meter(subject) as after:
