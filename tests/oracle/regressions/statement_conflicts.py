@@ -49,8 +49,10 @@ def _unwinds_sorted_ties(suspect: Suspect) -> bool:
     each other node, only 0.6.0 lets MARK leave one last node. If it is the successor in a chain,
     only 0.5.0 and 0.7.0 agree with Neo4j.
     """
-    sort = r"ORDER BY x.id [/%] \d( DESC|, elementId\(x\))? WITH collect"
-    return suspect.varies and suspect.has(("ties", "a list with ties"), sort)
+    adjacent = r"ORDER BY x.id / 2 WITH collect"
+    through_neighbours = r"ORDER BY x.id % \d.* WITH collect.*[->]\([mn]\)"
+    topics = ("ties", "a list with ties")
+    return suspect.varies and suspect.has(topics, f"{adjacent}|{through_neighbours}")
 
 
 def _passes_ties_through_a_plugin(suspect: Suspect) -> bool:
