@@ -19,8 +19,10 @@ x-node: &node
 
 x-environment: &environment
   KOTOBA_PEERS: node1:8080,node2:8080,node3:8080
-  # For Neo4j drivers: neo4j://127.0.0.1:7687 from the host, bolt://node1 from a container.
+  # For Neo4j drivers: neo4j://127.0.0.1:7687 from the host, neo4j://node1 from a container.
   KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687
+  # Containers cannot reach the advertised addresses, which are those of the host.
+  KOTOBA_BOLT_ROUTING: dialled
   # Up to five servers share the machine. The .env file can set another share, or bytes.
   KOTOBA_MEMORY_BYTES_MAX: ${KOTOBA_MEMORY_BYTES_MAX:-20%}
   # Other containers can reach the port, so a server would refuse to start without this.

@@ -110,6 +110,7 @@ class BoltHandler:
         self._response_start = 0
         """Offset in ``out`` of the unsent part of the current response."""
         self._database = gateway.database
+        self._routing_table = partial(routing_table, gateway.database, gateway.dialled_routing)
         self._access = gateway.access
         self._query_log = gateway.access.query_log
         self._metrics = gateway.metrics
@@ -411,7 +412,7 @@ class BoltHandler:
         client = self._client = client_of(self._scope)
         client.connection_id, client.metadata = self._connection_id, options.tx_metadata
         client.wants_notifications = not self._filter.is_off
-        client.routing_table = partial(routing_table, self._database, client.principal)
+        client.routing_table = partial(self._routing_table, client.principal)
         return client
 
     async def _run(self, run: messages.Run) -> bytes:
@@ -593,7 +594,7 @@ class BoltHandler:
         if options.imp_user:
             self._impersonate(options.imp_user)
         principal = executor_of(self._scope)
-        table = await routing_table(self._database, principal, route.context, options.db)
+        table = await self._routing_table(principal, route.context, options.db)
         return route_response(table, principal, options.db, self._driver)
 
     def _impersonate(self, name: str) -> None:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.security.principals import Principal
+from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.gateway.ports import Database
 
 __all__ = ["database_name", "has_graph", "route_response", "routing_table"]
@@ -54,21 +55,27 @@ async def has_graph(
 
 
 async def routing_table(
-    cluster: Database, principal: Principal, context: Mapping[str, Any], requested: str | None
+    cluster: Database,
+    dialled_routing: DialledRouting | None,
+    principal: Principal,
+    context: Mapping[str, Any],
+    requested: str | None,
 ) -> dict[str, Any]:
     """Return the ``ttl`` and the ``servers`` of a database. Raises DatabaseNotFound.
 
     Any ready server can take any request. Reads prefer those with a replica, which need no further
     hop, and writes prefer the leaders. The address that the client has dialled, which is in its
-    ``context``, stands for wildcard addresses.
+    ``context``, stands for wildcard addresses, and with ``dialled_routing`` for any others.
     """
     name = database_name(requested, principal)
     is_own = await has_graph(cluster, principal, name, is_required=bool(requested))
     ready = await cluster.ready_bolt_addresses()
     holders, leaders = cluster.bolt_addresses_of(name) if is_own else ((), ())
     is_nameless = all(address.startswith(("0.0.0.0:", "[::]:")) for address in ready)
-    if is_nameless and isinstance(dialled := context.get("address"), str):
-        ready, holders, leaders = [dialled], (), ()
+    if isinstance(dialled := context.get("address"), str):
+        only = dialled_routing.only_address(dialled) if dialled_routing else None
+        if only or is_nameless:
+            ready, holders, leaders = [only or dialled], (), ()
     roles = {"ROUTE": ready, "READ": holders or ready, "WRITE": leaders or holders or ready}
     return {
         "ttl": ROUTING_TTL_S if requested else HOME_ROUTING_TTL_S,

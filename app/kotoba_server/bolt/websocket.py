@@ -178,7 +178,9 @@ class WebSocketTransport:
 
     def _discovery(self, request: Request) -> Response:
         headers = {name.lower(): value for name, value in request.headers.raw_items()}
-        document = discovery(self._gateway.database, self._gateway.sign_on, headers.get("host", ""))
+        gateway, host = self._gateway, headers.get("host", "")
+        bolt = gateway.dialled_routing.only_address(host) if gateway.dialled_routing else None
+        document = discovery(gateway.database, gateway.sign_on, host, bolt)
         response = self._protocol.reject(HTTPStatus.OK, orjson.dumps(document).decode())
         del response.headers["Content-Type"]
         response.headers.update({"Content-Type": "application/json", "Cache-Control": "no-store"})

@@ -27,6 +27,7 @@ from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past
 from kotoba_server.daemon.multi_process import check_folders, nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory, limit_arenas
 from kotoba_server.daemon.systemd import tell_manager
+from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.logs import configure_logs
 from kotoba_server.plugins.protocol import LoadFailed
 from kotoba_server.private_files import close_to_others, write_privately
@@ -295,6 +296,13 @@ def _bolt_of(transport: HttpTransport) -> ProtocolFactory:
     return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
 
 
+def _dialled_routing(settings: NodeSettings) -> DialledRouting | None:
+    listening, advertised = settings.bolt_address, settings.bolt_advertised
+    if settings.bolt_routing == "servers" or listening is None or advertised is None:
+        return None
+    return DialledRouting(listening, advertised)
+
+
 def _compose(
     settings: NodeSettings,
     transport: HttpTransport,
@@ -359,6 +367,7 @@ def _compose(
         forward_default=settings.forward,
         hosts=settings.hosts,
         allowed_origins=settings.allowed_origins,
+        dialled_routing=_dialled_routing(settings),
         root_path=settings.root_path or "",
         trusted_proxies=settings.trusted_proxies,
         cautions=cautions,

@@ -19,11 +19,17 @@ if TYPE_CHECKING:
 __all__ = ["cors_headers", "discovery"]
 
 
-def discovery(database: Database, sign_on: SingleSignOn | None, host: str) -> dict[str, Any]:
-    """Return the fields that both ports serve. ``host`` is the request's Host header."""
+def discovery(
+    database: Database, sign_on: SingleSignOn | None, host: str, dialled_bolt: str | None
+) -> dict[str, Any]:
+    """Return the fields that both ports serve.
+
+    ``host`` is the request's Host header. ``dialled_bolt`` replaces the advertised Bolt address.
+    """
     edition, bolt = database.discovery()
     document: dict[str, Any] = {}
     if bolt is not None:
+        bolt = dialled_bolt or bolt
         if bolt.startswith(("0.0.0.0:", "[::]:")):
             bolt = f"{re.sub(':[0-9]*$', '', host)}:{bolt.rpartition(':')[2]}"
         document |= {"bolt_direct": f"bolt://{bolt}", "bolt_routing": f"neo4j://{bolt}"}

@@ -45,6 +45,7 @@ from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import document_prefix, with_neo4j_database, without_prefix
+from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.gateway.discovery import cors_headers, discovery
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
@@ -152,6 +153,7 @@ def create_app(
     sign_on: SingleSignOn | None = None,
     query_log: QueryLog | None = None,
     allowed_origins: Collection[str] = (),
+    dialled_routing: DialledRouting | None = None,
 ) -> Gateway:
     """Create the ASGI application that serves ``database``.
 
@@ -168,6 +170,7 @@ def create_app(
     - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
     - ``query_log``: records every statement and data request, also those of Bolt.
     - ``allowed_origins``: the origins of web applications that may call Neo4j's HTTP APIs.
+    - ``dialled_routing``: keeps Bolt clients at the address that they dialled.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
@@ -183,6 +186,7 @@ def create_app(
     handlers = DataHandlers(database, access, bodies, forward_default=forward_default)
     api.state.database = database
     api.state.sign_on = sign_on
+    api.state.dialled_routing = dialled_routing
     api.state.metrics = metrics
     api.state.cautions = cautions
     api.state.bodies = bodies
@@ -302,8 +306,9 @@ def _discovery(request: Request) -> dict[str, Any]:
     """Return the fields by which Neo4j's clients find its APIs."""
     database = f"{root_url(request.scope)}/db/{{databaseName}}"
     apis = {"query": f"{database}/query/v2", "transaction": f"{database}/tx"}
-    state = request.app.state
-    return apis | discovery(state.database, state.sign_on, request.url.netloc)
+    state, host = request.app.state, request.url.netloc
+    bolt = state.dialled_routing.beside_http(host) if state.dialled_routing else None
+    return apis | discovery(state.database, state.sign_on, host, bolt)
 
 
 def _operation_id(route: APIRoute) -> str:
@@ -333,6 +338,7 @@ class Gateway:
         self.parameter_memory: ParameterMemory = api.state.bodies.parameter_memory
         self.access = access
         self.sign_on: SingleSignOn | None = api.state.sign_on
+        self.dialled_routing: DialledRouting | None = api.state.dialled_routing
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
         self.metrics = metrics

@@ -113,6 +113,10 @@ class _ProcessSettings(BaseSettings):
     bolt_advertise: str | None = setting_field(None, Subject.NETWORK)
     """Address at which drivers reach Bolt, for neo4j:// URLs. Default: --bolt-address; with
     0.0.0.0, its port at the host of --advertise."""
+    bolt_routing: Literal["servers", "dialled"] = setting_field("servers", Subject.NETWORK)
+    """What routing tables list: the ready servers, or only the address that the driver has dialled,
+    such as that of a load balancer or a tunnel. A driver that has dialled --bolt-advertise always
+    gets the servers."""
     allowed_hosts: TextList = setting_field((), Subject.NETWORK)
     """Comma-separated host names, without ports, by which clients also reach this server, such as a
     proxy or a container's host. A request for an unknown name gets 403 forbidden, because a web

@@ -1,0 +1,45 @@
+"""Server-side routing (``--bolt-routing=dialled``): clients stay at the address that they dialled.
+
+Behind a load balancer or a tunnel, that may be the only address that a client can reach. A client
+that has dialled the advertised address is not behind one, and so still learns of all servers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+__all__ = ["DialledRouting"]
+
+_DEFAULT_PORT: Final = "7687"
+_LOOPBACK: Final = frozenset({"localhost", "127.0.0.1", "[::1]"})
+
+
+@dataclass(frozen=True, slots=True)
+class DialledRouting:
+    """The Bolt addresses at which this server listens, and which it advertises."""
+
+    listening: str
+    advertised: str
+
+    def only_address(self, dialled: str) -> str | None:
+        """Return the only address for a client that dialled Bolt, or None if it can use all."""
+        host, port = _split(dialled)
+        is_direct = self._is_advertised(host) and port == _split(self.advertised)[1]
+        return None if is_direct or not host else f"{host}:{port}"
+
+    def beside_http(self, dialled: str) -> str:
+        """Return the Bolt address for a client that dialled HTTP, which tells only the host."""
+        host, _ = _split(dialled)
+        if self._is_advertised(host) or not host:
+            return self.advertised
+        return f"{host}:{_split(self.listening)[1]}"
+
+    def _is_advertised(self, host: str) -> bool:
+        hosts = {host.lower(), _split(self.advertised)[0].lower()}
+        return len(hosts) == 1 or hosts <= _LOOPBACK
+
+
+def _split(address: str) -> tuple[str, str]:
+    host, _, port = address.rpartition(":")
+    return (host, port) if port.isdigit() else (address, _DEFAULT_PORT)
