@@ -10,6 +10,9 @@ that both trust. Any other certificate of that authority, such as a client's, gr
 Servers that start from one template, as pods do, can instead share a certificate. They are then
 configured with one of its DNS names, and accept exactly the certificates that have that name. Such
 a certificate proves membership, but not which server holds it. Other servers never accept one.
+
+No public authority issues such names, so a server may have a second, *client-facing* certificate.
+It is chosen by the name that a client has dialled (SNI). Other clients still get the first.
 """
 
 from __future__ import annotations
@@ -77,23 +80,29 @@ class TlsFiles:
     """Authorities trusted to identify peers. Without it, TLS is for clients only."""
     shared_name: str | None = None
     """The DNS name that identifies peers instead of the URI, if they share a certificate."""
+    option: str = "--tls"
+    """The prefix of the options that name these files, for messages."""
 
 
 class NodeTls:
     """The TLS contexts of one server. The objects stay the same while their files are reloaded.
 
     The constructor raises BadCertificate. A failed reload keeps the old certificate and sets
-    ``problem``.
+    ``problem``. The two certificates are reloaded independently.
     """
 
-    def __init__(self, files: TlsFiles, node_id: NodeId) -> None:
+    def __init__(
+        self, files: TlsFiles, node_id: NodeId, client_facing: TlsFiles | None = None
+    ) -> None:
         self.problem: str | None = None
         self.on_refused: Callable[[], None] = lambda: None
         """Called when a reload fails."""
         self._files = files
+        self._client_files = client_facing
         self._node_id = node_id
         self._read = self._seen = self._fingerprints()
         self._loaded = _load(files, node_id)
+        self._client_facing = _load_client_facing(client_facing) if client_facing else None
         self.for_clients = _Current(ssl.PROTOCOL_TLS_SERVER)
         self.from_peers = _Current(ssl.PROTOCOL_TLS_SERVER)
         self.to_peers = _Current(ssl.PROTOCOL_TLS_CLIENT)
@@ -101,18 +110,29 @@ class NodeTls:
 
     def reload(self) -> None:
         """Read the files again; new connections use their content."""
-        try:
-            loaded = _load(self._files, self._node_id)
-            if loaded.cluster != self._loaded.cluster:
-                raise BadCertificate(f"{self._files.cert} is for another cluster")
-        except (BadCertificate, OSError) as error:  # a file may vanish between two reads
-            self.problem = f"the certificate in use is still the old one: {error}"
+        errors = []
+        for reload in (self._reload_own, self._reload_client_facing):
+            try:
+                reload()
+            except (BadCertificate, OSError) as error:  # a file may vanish between two reads
+                errors.append(str(error))
+        self.problem = None
+        if errors:
+            self.problem = f"the certificate in use is still the old one: {'; '.join(errors)}"
             log.error("%s", self.problem)
             self.on_refused()
-            return
-        self.problem = None
+
+    def _reload_own(self) -> None:
+        loaded = _load(self._files, self._node_id)
+        if loaded.cluster != self._loaded.cluster:
+            raise BadCertificate(f"{self._files.cert} is for another cluster")
         self._use(loaded)
         log.info("reloaded the certificate %s", self._files.cert)
+
+    def _reload_client_facing(self) -> None:
+        if self._client_files is not None:
+            self._client_facing = _load_client_facing(self._client_files)
+            log.info("reloaded the certificate %s", self._client_files.cert)
 
     async def follow(self) -> None:
         """Poll the files until cancelled."""
@@ -129,34 +149,51 @@ class NodeTls:
 
     @property
     def expires_at(self) -> float:
-        """Expiry of the current certificate, as Unix time."""
-        return self._loaded.expires_at
+        """The earliest expiry of the current certificates, as Unix time."""
+        return min(self._expiries().values())
 
     @property
     def left_s(self) -> float:
-        """Seconds until the current certificate expires; negative once it has."""
+        """Seconds until :attr:`expires_at`; negative after it."""
         return self.expires_at - time.time()
 
     def cautions(self) -> list[str]:
         """Return warnings for the operator."""
         said = [] if self.problem is None else [self.problem]
-        left_s = self.left_s
-        if left_s < EXPIRES_SOON_S:
-            said.append(
-                f"the certificate {self._files.cert} has expired"
-                if left_s < 0
-                else f"the certificate {self._files.cert} expires in {left_s / 86_400:.0f} days"
-            )
+        for file, expires_at in self._expiries().items():
+            left_s = expires_at - time.time()
+            if left_s < EXPIRES_SOON_S:
+                when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.0f} days"
+                said.append(f"the certificate {file} {when}")
         return said
+
+    def _expiries(self) -> dict[Path, float]:
+        expiries = {self._files.cert: self._loaded.expires_at}
+        if self._client_files and self._client_facing:
+            expiries[self._client_files.cert] = self._client_facing.expires_at
+        return expiries
+
+    def _select(
+        self, connection: ssl.SSLObject | ssl.SSLSocket, host: str | None, _: object
+    ) -> None:
+        """Switch a handshake to the client-facing certificate, if that covers the dialled host."""
+        shared_name = self._files.shared_name
+        is_internal = host and shared_name and _matches(shared_name, host)
+        if self._client_facing and self._client_facing.covers(host) and not is_internal:
+            connection.context = self._client_facing.context
 
     def _use(self, loaded: _Loaded) -> None:
         self._loaded = loaded
+        if self._client_facing is not None:
+            loaded.for_clients.sni_callback = self._select
         self.for_clients.real = loaded.for_clients
         self.from_peers.real = loaded.from_peers
         self.to_peers.real = loaded.to_peers
 
     def _fingerprints(self) -> list[tuple[int, int, int] | None]:
-        files = (self._files.cert, self._files.key, self._files.ca)
+        files = [self._files.cert, self._files.key, self._files.ca]
+        if self._client_files is not None:
+            files += [self._client_files.cert, self._client_files.key]
         return [None if file is None else _fingerprint(file) for file in files]
 
 
@@ -213,13 +250,51 @@ class _Loaded:
     expires_at: float
 
 
+@dataclass(frozen=True, slots=True)
+class _ClientFacing:
+    context: ssl.SSLContext
+    dns_names: list[str]
+    has_ip_address: bool
+    expires_at: float
+
+    def covers(self, host: str | None) -> bool:
+        """A client that has dialled an IP address sends no ``host``."""
+        if host is None:
+            return self.has_ip_address
+        return any(_matches(name, host) for name in self.dns_names)
+
+
+def _matches(dns_name: str, host: str) -> bool:
+    """A wildcard stands for exactly one label."""
+    host = host.lower().removesuffix(".")
+    return dns_name.lower() in (host, f"*.{host.partition('.')[2]}")
+
+
+def _load_client_facing(files: TlsFiles) -> _ClientFacing:
+    context, certificate = _server_context(files)
+    names = certificate.get("subjectAltName", ())
+    dns_names = [name for kind, name in names if kind == "DNS"]
+    has_ip_address = any(kind == "IP Address" for kind, _ in names)
+    if not dns_names and not has_ip_address:
+        raise BadCertificate(
+            f"{files.option}-cert: {files.cert} has no host among its subject alternative names"
+        )
+    expires_at = ssl.cert_time_to_seconds(certificate["notAfter"])
+    return _ClientFacing(context, dns_names, has_ip_address, expires_at)
+
+
+def _server_context(files: TlsFiles) -> tuple[ssl.SSLContext, dict[str, Any]]:
+    """Return a verified context for serving clients, and its certificate."""
+    for suffix, file in (("cert", files.cert), ("key", files.key), ("ca", files.ca)):
+        if file is not None:
+            _check_readable(f"{files.option}-{suffix}", file)
+    context = _with_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
+    return context, _handshake(context, _verifying_client(files), files)
+
+
 def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
     """Build the contexts, and verify them by handshakes with each other."""
-    for option, file in (("cert", files.cert), ("key", files.key), ("ca", files.ca)):
-        if file is not None:
-            _check_readable(f"--tls-{option}", file)
-    for_clients = _with_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
-    certificate = _handshake(for_clients, _verifying_client(files), files)
+    for_clients, certificate = _server_context(files)
     name = name_in(certificate)
     if name is not None and name.node_id != node_id:
         raise BadCertificate(f"--tls-cert: {files.cert} names {name.node_id}, not {node_id}")
@@ -252,9 +327,11 @@ def _with_certificate(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContex
         context.load_cert_chain(files.cert, files.key, password="")
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise BadCertificate(f"--tls-key: {files.key} is not the key of {files.cert}") from None
+            raise BadCertificate(
+                f"{files.option}-key: {files.key} is not the key of {files.cert}"
+            ) from None
         raise BadCertificate(
-            f"--tls-cert: {files.cert} and {files.key} are not a PEM certificate and key, "
+            f"{files.option}-cert: {files.cert} and {files.key} are not a PEM certificate and key, "
             "or the key has a password"
         ) from None
     return context
@@ -303,7 +380,9 @@ def _handshake(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) 
                 except ssl.SSLWantReadError:
                     pass
     except ssl.SSLError as error:
-        raise BadCertificate(f"--tls-cert: {files.cert} {_objection(error, files)}") from None
+        raise BadCertificate(
+            f"{files.option}-cert: {files.cert} {_objection(error, files)}"
+        ) from None
     certificate = ends[0].getpeercert()
     assert certificate is not None
     return certificate

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import ssl
 from collections.abc import Callable
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
@@ -149,3 +152,80 @@ def test_a_certificate_without_the_shared_name_is_refused(folder: Path) -> None:
     own = TlsFiles(folder / "node1.crt", folder / "node1.key", folder / "ca.crt", "pods.example")
     with pytest.raises(BadCertificate, match=r"node1\.crt lacks the name pods\.example"):
         NodeTls(own, "node1")
+
+
+PUBLIC_NAMES = [x509.DNSName(name) for name in ("graph.example", "*.db.example", "*.pods.example")]
+
+
+def client_facing(folder: Path, names=PUBLIC_NAMES, *, days: int = 90) -> TlsFiles:
+    Authority.new("public").issue(folder, "public", names, days=days)
+    return TlsFiles(folder / "public.crt", folder / "public.key", option="--client-tls")
+
+
+async def presented(tls: NodeTls, host: str) -> str:
+    """Return the certificate, in PEM, that a client gets for ``host``."""
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
+    loop = asyncio.get_running_loop()
+    async with await loop.create_server(
+        asyncio.Protocol, "127.0.0.1", 0, ssl=tls.for_clients
+    ) as server:
+        address = server.sockets[0].getsockname()
+        _, writer = await asyncio.open_connection(*address, ssl=client, server_hostname=host)
+        certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        writer.close()
+        await writer.wait_closed()
+    return ssl.DER_cert_to_PEM_cert(certificate)
+
+
+@pytest.mark.parametrize(
+    ("host", "expected"),
+    [
+        ("graph.example", "public"),
+        ("GRAPH.example.", "public"),
+        ("eu.db.example", "public"),
+        ("db.example", "pods"),
+        ("a.eu.db.example", "pods"),
+        ("graph-0.pods.example", "pods"),
+        ("localhost", "pods"),
+        ("127.0.0.1", "pods"),
+    ],
+)
+async def test_the_dialled_name_selects_the_certificate(folder, host, expected):
+    Authority.read(folder).issue(folder, "pods", [x509.DNSName("*.pods.example")])
+    own = TlsFiles(folder / "pods.crt", folder / "pods.key", folder / "ca.crt", "*.pods.example")
+    tls = NodeTls(own, "node1", client_facing(folder))
+    assert await presented(tls, host) == (folder / f"{expected}.crt").read_text()
+
+
+async def test_a_client_facing_certificate_may_name_an_ip_address(folder):
+    public = client_facing(folder, [x509.IPAddress(ip_address("127.0.0.1"))])
+    tls = NodeTls(files(folder), "node1", public)
+    assert await presented(tls, "127.0.0.1") == public.cert.read_text()
+
+
+async def test_each_certificate_is_renewed_while_the_other_is_invalid(folder):
+    own, public = files(folder), client_facing(folder, days=3)
+    tls = NodeTls(own, "node1", public)
+    assert tls.cautions() == [f"the certificate {public.cert} expires in 3 days"]
+    assert tls.left_s <= 3 * 86_400
+    expired(folder)
+    tls.look()
+    tls.look()
+    renewed = client_facing(folder).cert.read_text()
+    tls.look()
+    tls.look()
+    assert await presented(tls, "graph.example") == renewed
+
+    issue(folder)
+    client_facing(folder, days=0)
+    tls.reload()
+    assert tls.problem.endswith(f"one: --client-tls-cert: {public.cert} has expired")
+    assert await presented(tls, "graph.example") == renewed
+    assert await presented(tls, "localhost") == own.cert.read_text()
+
+
+def test_a_client_facing_certificate_needs_a_host(folder):
+    public = client_facing(folder, [x509.RFC822Name("admin@graph.example")])
+    with pytest.raises(BadCertificate, match=r"--client-tls-cert: .* has no host"):
+        NodeTls(files(folder), "node1", public)

@@ -71,7 +71,7 @@ def _own(machine: NodeSettings, place: int) -> dict[str, Any]:
     for setting in ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise"):
         if (address := getattr(machine, setting)) is not None:
             own[setting] = _shifted(address, place)
-    for setting in ("tls_cert", "tls_key"):
+    for setting in ("tls_cert", "tls_key", "client_tls_cert", "client_tls_key"):
         if (path := getattr(machine, setting)) is not None:
             own[setting] = Path(str(path).replace(_NODE, name))
     return own

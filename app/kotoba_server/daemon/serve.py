@@ -153,8 +153,10 @@ def _tls(settings: NodeSettings) -> NodeTls | None:
         return None
     authorities = settings.tls_ca if settings.peer_address else None
     files = TlsFiles(settings.tls_cert, settings.tls_key, authorities, settings.tls_shared_name)
+    cert, key = settings.client_tls_cert, settings.client_tls_key
+    client_facing = TlsFiles(cert, key, option="--client-tls") if cert and key else None
     try:
-        return NodeTls(files, settings.node_id)
+        return NodeTls(files, settings.node_id, client_facing)
     except BadCertificate as error:
         raise CommandFailed(str(error), exit_code=2) from None
 

@@ -159,6 +159,11 @@ class _ProcessSettings(BaseSettings):
     """DNS name in a certificate that all servers share, as the pods of one template do. Peers are
     then the holders of a certificate from --tls-ca with exactly this name. Default: each server has
     a certificate that names it."""
+    client_tls_cert: Path | None = setting_field(None, Subject.SECURITY)
+    """PEM file with a second certificate and its intermediates, from any authority. Clients that
+    dial one of its names get it instead of --tls-cert. Changed files are reloaded."""
+    client_tls_key: Path | None = setting_field(None, Subject.SECURITY)
+    """PEM file with the private key of --client-tls-cert."""
     no_tls: bool = setting_field(False, Subject.SECURITY)
     """Listen beyond this machine without TLS, because a proxy or a private network encrypts. API
     keys and --cluster-secret are still required."""
@@ -195,7 +200,7 @@ class _ProcessSettings(BaseSettings):
     processes: int | None = setting_field(None, Subject.PROCESS, ge=1, le=64)
     """Run this many servers on this machine, to use its cores. They are named <node id>-1, -2 and
     so on, and form one zone. Every address, also in --peers, is then the first of this many ports.
-    In --tls-cert and --tls-key, {node} stands for each name."""
+    In the paths of certificates and their keys, {node} stands for each name."""
     log_level: Literal["debug", "info", "warning", "error"] = setting_field("info", Subject.PROCESS)
     """Lowest level that is logged, to stderr."""
     log_format: Literal["text", "json"] = setting_field("text", Subject.PROCESS)
@@ -269,6 +274,10 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             raise ValueError(
                 "--tls-ca needs --tls-cert: peers authenticate each other by certificates"
             )
+        if (self.client_tls_cert is None) != (self.client_tls_key is None):
+            raise ValueError("--client-tls-cert and --client-tls-key go together")
+        if self.client_tls_cert is not None and self.tls_cert is None:
+            raise ValueError("--client-tls-cert is a second certificate, and needs --tls-cert")
         if self.tls_shared_name is not None and self.tls_ca is None:
             raise ValueError("--tls-shared-name needs --tls-ca")
         if self.tls_cert is not None and self.no_tls:
