@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -67,6 +67,7 @@ from cluster_core.server.health import ServerView, availability_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.local_store import LocalStore
 from cluster_core.server.migration import migrate
+from cluster_core.server.quorum_guard import QuorumGuard
 from cluster_core.server.repair import REPLACE, StoreRepair
 from cluster_core.server.server import Server
 from cluster_core.topology.membership.bootstrap import (
@@ -162,6 +163,7 @@ class Lifecycle:
         self._surroundings = surroundings
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
+        self._quorum_guard: QuorumGuard | None = None
         self.authentication: Final = Authentication(
             config, self._repair, is_serving=lambda: self._is_serving, trouble=lambda: self._trouble
         )
@@ -225,6 +227,15 @@ class Lifecycle:
             self._note_trouble(REMOVED)
         else:
             self._begin(self._own.initial_cluster)
+
+    async def wait_until_dispensable(self, seconds: float) -> None:
+        """Become unready, and wait up to ``seconds`` until no majority needs this server."""
+        if self._node is not None and self._quorum_guard is not None:
+            await self._quorum_guard.wait(seconds)
+
+    def _is_broken(self, node: Server) -> bool:
+        has_failed = node.host.storage_error is not None or bool(self.observed.fatal_failures)
+        return has_failed or node is not self._node
 
     async def hand_over(self) -> None:
         """Become unready and transfer the leaderships, as the first step of a stop."""
@@ -463,6 +474,7 @@ class Lifecycle:
         self._diagnostics = Diagnostics(
             self._node, self._wall, self._surroundings, lambda: self._repair.status
         )
+        self._quorum_guard = QuorumGuard(self._node, partial(self._is_broken, self._node))
         self.forwarding.attach(self._node.rpc)
         self._node.start()
         self.authentication.warn_if_ignored(initial_cluster)

@@ -40,10 +40,13 @@ class ReadyServers:
 
     def bolt_addresses(self, among: set[NodeId] | None = None) -> list[str]:
         """Return the Bolt addresses of the connected members that are ready."""
-        ready = {peer for peer in self._rpc.peers if self._peers.get(peer, True)}
+        ready = {peer for peer in self._rpc.peers if self.is_peer_ready(peer)}
         if self._own_state():
             ready.add(self._rpc.node_id)
         return self._directory.bolt_addresses(ready if among is None else ready & among)
+
+    def is_peer_ready(self, peer: NodeId) -> bool:
+        return self._peers.get(peer, True)
 
     def unreachable_bolt_addresses(self) -> list[str]:
         members = {member.node_id for member in self._directory.members}

@@ -17,7 +17,7 @@ from cluster_core.server.server import Server
 from cluster_core.topology.placement.balance import voters_possible
 from cluster_core.topology.placement.layout import Holder
 
-__all__ = ["Redundancy", "meta_voters", "redundancy_of"]
+__all__ = ["Redundancy", "is_catching_up", "meta_voters", "redundancy_of"]
 
 BEHIND_MS: Final = 5_000
 """A replica is catching up if its closed timestamp lags the leader's by more than this."""
@@ -51,9 +51,9 @@ def redundancy_of(node: Server, groups: Collection[GroupId]) -> Redundancy:
     needed = voters_possible(candidates, node.initial_cluster.replication_factor)
     working = {one for one in node.member_directory.members.present if _is_working(node, one)}
     diverged = {group for groups in node.comparison.distrusted().values() for group in groups}
-    is_stale = _is_catching_up(node, META_GROUP)
+    is_stale = is_catching_up(node, META_GROUP)
     too_few = [group for group in groups if node.placements.voters_at_least(group) < needed]
-    catching_up = [group for group in groups if _is_catching_up(node, group)]
+    catching_up = [group for group in groups if is_catching_up(node, group)]
     impaired = {*too_few, *catching_up, *diverged}
     return Redundancy(
         under_replicated=[
@@ -89,7 +89,7 @@ def _is_working(node: Server, server: NodeId) -> bool:
     return is_connected and is_active and node.storage.has_replicas(server)
 
 
-def _is_catching_up(node: Server, group: GroupId) -> bool:
+def is_catching_up(node: Server, group: GroupId) -> bool:
     """Judge by closed timestamps, which every leader sends with the log index they require."""
     replica = node.host.replicas.get(group)
     if replica is None:

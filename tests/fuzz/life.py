@@ -107,6 +107,7 @@ async def live(world: World) -> None:
     await _change_the_members(world)
     await _not_leading(world).ask(_prepare_and_replace)
     await _mend(world, vertices)
+    await world.nodes[1].ask(lambda cluster: cluster.lifecycle.wait_until_dispensable(1))
     await world.nodes[1].stop()
     await settle(world, 1)
 

@@ -216,10 +216,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None, query_log: QueryLo
     announcing = spawn(_announce(cluster, settings))
     try:
         await stopped.wait()
-        _say("stopping: handing over leaderships, finishing requests in flight")
-        tell_manager(state="STOPPING")
         announcing.cancel()
-        await drain(cluster, cast("Gateway", transport.app), transport.client_server)
+        await _wind_down(cluster, transport, settings.stop_wait_ms)
         await stdin.wait_for_siblings()
     finally:
         announcing.cancel()
@@ -228,6 +226,14 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None, query_log: QueryLo
             refreshing.cancel()
         await cluster.stop()
     _say("stopped")
+
+
+async def _wind_down(cluster: KotobaCluster, transport: HttpTransport, wait_ms: int) -> None:
+    tell_manager(state="STOPPING")
+    if wait_ms:
+        await cluster.lifecycle.wait_until_dispensable(wait_ms / 1000)
+    _say("stopping: handing over leaderships, finishing requests in flight")
+    await drain(cluster, cast("Gateway", transport.app), transport.client_server)
 
 
 def _check_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:

@@ -54,7 +54,8 @@ class Processes:
             ]
             await self._stopped.wait()
             tell_manager(state="STOPPING")
-            await asyncio.wait(lives, timeout=STOP_S_MAX)
+            wait_s = self._children[0].settings.stop_wait_ms / 1000
+            await asyncio.wait(lives, timeout=wait_s + STOP_S_MAX)
             self.kill()
             for outcome in await asyncio.gather(*lives, return_exceptions=True):
                 if outcome is not None:

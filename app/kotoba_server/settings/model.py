@@ -205,6 +205,9 @@ class _ProcessSettings(BaseSettings):
     """Lowest level that is logged, to stderr."""
     log_format: Literal["text", "json"] = setting_field("text", Subject.PROCESS)
     """Plain text, or one JSON object per line."""
+    stop_wait_ms: int = setting_field(0, Subject.PROCESS, ge=0, le=3_600_000)
+    """How long a server that is told to stop keeps running while the others have no caught-up
+    majority without it. Allow this much more time before SIGKILL. 0 turns it off."""
     stop_on_stdin_eof: bool = setting_field(False, Subject.PROCESS)
     """Stop when stdin is closed, so that the server never outlives its parent process."""
 
