@@ -54,6 +54,7 @@ class Subject(StrEnum):
     STORAGE = "Storage and maintenance"
     FAILURES = "Failure detection"
     PROCESS = "Processes and logs"
+    QUERY_LOG = "Query log"
     LOAD_CSV = "LOAD CSV"
     PLUGINS = "Plugins"
     STANDBY = "Standby cluster"

@@ -13,7 +13,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
-__all__ = ["Reserve", "ReserveFile", "capacity_bytes", "free_bytes"]
+__all__ = ["Reserve", "ReserveFile", "capacity_bytes", "free_bytes", "reserve_size"]
 
 SLICES: Final = 4
 _RESERVE: Final = "RESERVE"
@@ -66,7 +66,7 @@ class ReserveFile:
     def __init__(self, folder: str, wanted: int) -> None:
         self._folder = folder
         self._path = os.path.join(folder, _RESERVE)
-        size = min(wanted, capacity_bytes(folder) // _RESERVE_SHARE)
+        size = reserve_size(folder, wanted)
         self.reserve = Reserve(size, min(size, self._length()))
         self._hold(self.reserve.before_opening(free_bytes(folder)))
 
@@ -110,6 +110,10 @@ def _occupy(path: str, size: int) -> None:
         else:  # not every platform has it
             file.writelines(bytes(1 << 20) for _ in range(0, size, 1 << 20))
             file.truncate(size)
+
+
+def reserve_size(folder: str, wanted: int) -> int:
+    return min(wanted, capacity_bytes(folder) // _RESERVE_SHARE)
 
 
 def capacity_bytes(path: str) -> int:

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from kotoba_server.daemon.dev_cluster import LocalCluster, node_command
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_run, node_command
 from tests.documents import ROOT
 from tests.prerequisites import require
 from tests.waiting import eventually
@@ -71,3 +71,21 @@ def test_a_server_does_not_start_without_its_log(tmp_path):
     ended = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert ended.returncode == 2
     assert "--query-log-dir: cannot write" in ended.stderr
+
+
+@pytest.mark.parametrize("options", [{}, {"processes": 1}])
+def test_standard_output_has_only_the_lines_of_the_log(tmp_path, options):
+    address = f"127.0.0.1:{free_run(1)}"
+    folders = {"data_dir": tmp_path / "data", "query_log_dir": tmp_path / "log"}
+    command = node_command({"address": address, "partition_count": 1, **folders, **options})
+    command += ["--query-log-stdout", "--query-log-mask-literals", "--stop-on-stdin-eof"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe) as server:
+        assert any(b"ready in" in line for line in server.stderr)
+        for statement in ("RETURN 42", "RETRN 'Ada'"):
+            httpx.post(f"http://{address}/v1/cypher", json={"statement": statement}, timeout=60)
+        output, _ = server.communicate(timeout=120)
+    (file,) = (tmp_path / "log").iterdir()
+    for lines in (output, file.read_bytes()):
+        queries = [json.loads(line)["query"] for line in lines.splitlines()]
+        assert queries == ["RETURN ******", "RETRN ******"]

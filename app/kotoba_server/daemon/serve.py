@@ -9,8 +9,8 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -26,6 +26,7 @@ from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED, drain
 from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
 from kotoba_server.daemon.multi_process import check_folders, nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory, limit_arenas
+from kotoba_server.daemon.query_log import open_query_log
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.logs import configure_logs
@@ -98,31 +99,12 @@ def _run_node(settings: NodeSettings) -> None:
     send_last_traces = _start_traces(settings.node_id)
     try:
         with (
-            _query_log(settings) as query_log,
+            open_query_log(settings) as query_log,
             asyncio.Runner(loop_factory=_loop_factory()) as runner,
         ):
             runner.run(_serve(settings, tls, query_log))
     finally:
         send_last_traces()
-
-
-@contextmanager
-def _query_log(settings: NodeSettings) -> Iterator[QueryLog | None]:
-    if settings.query_log_dir is None:
-        yield None
-        return
-    from kotoba_server.query_log import LogFile, QueryLog
-
-    path = settings.query_log_dir / f"{settings.node_id}.jsonl"
-    try:
-        file = LogFile(path)
-    except OSError as error:
-        why = (error.strerror or str(error)).lower()
-        if isinstance(error, FileExistsError):
-            why = f"{error.filename} is not a folder"
-        raise CommandFailed(f"--query-log-dir: cannot write {path}: {why}", exit_code=2) from None
-    with closing(file):
-        yield QueryLog(file)
 
 
 def _import_server(settings: NodeSettings) -> None:
@@ -335,7 +317,7 @@ def _compose(
         if sign_on is not None:
             known.oidc_fingerprint, known.oidc_problems = sign_on.fingerprint, sign_on.problems()
         if query_log is not None:
-            known.query_log_problem = query_log.file.problem()
+            known.query_log_problem = query_log.problem()
         if plugins is not None:
             known.plugins_fingerprint = plugins.fingerprint
         return known
@@ -469,6 +451,8 @@ def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
     _say(f"  data in       {settings.data_path}")
     if settings.query_log_dir is not None:
         _say(f"  query log in  {settings.query_log_dir}")
+    if settings.query_log_stdout:
+        _say("  query log on  standard output")
     own = settings.peer_advertised or settings.advertised
     peers = [peer for peer in settings.peers if peer != own]
     if peers:

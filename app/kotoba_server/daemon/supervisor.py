@@ -205,6 +205,7 @@ class _Child:
                 target.flush()
 
     def _prefixed(self, line: str) -> str:
-        if self.settings.log_format == "json" and line.startswith('{"'):
+        has_json = self.settings.log_format == "json" or self.settings.query_log_stdout
+        if has_json and line.startswith('{"'):
             return f'{{"process": "{self.name}", {line[1:]}\n'
         return f"{self.name} | {line}\n"

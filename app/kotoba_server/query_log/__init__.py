@@ -2,13 +2,25 @@
 
 ::
 
-    gateway, Bolt ──► entries ──► masking ──► log_file: queue ──► thread ──► <node id>.jsonl
+    gateway, Bolt ──► entries ──► masking ──► writer: queue, thread ──► log_file or stdout
 
 The log fails closed. While lines cannot be written, no entry can be opened, and so no new work
 starts. Work that has started always gets its line.
 """
 
 from kotoba_server.query_log.entries import Entry, QueryLog, log_failure, log_statement
-from kotoba_server.query_log.log_file import LogFile
+from kotoba_server.query_log.log_file import LogFile, StoreDisk
+from kotoba_server.query_log.rotation import Rotation
+from kotoba_server.query_log.writer import LogStream, LogWriter
 
-__all__ = ["Entry", "LogFile", "QueryLog", "log_failure", "log_statement"]
+__all__ = [
+    "Entry",
+    "LogFile",
+    "LogStream",
+    "LogWriter",
+    "QueryLog",
+    "Rotation",
+    "StoreDisk",
+    "log_failure",
+    "log_statement",
+]

@@ -20,8 +20,8 @@ from cluster_core.common.reports.activity import ClientInfo, database_of_transac
 from cluster_core.common.security.principals import Principal
 from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.errors import KotobaError, Unavailable
-from kotoba_server.query_log.log_file import LogFile
 from kotoba_server.query_log.masking import masked, masked_unparsed
+from kotoba_server.query_log.writer import LogWriter
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Statement
@@ -33,13 +33,21 @@ _NAME_CHARACTERS_MAX: Final = 100
 
 
 class QueryLog:
-    """The query log of one server."""
+    """The query log of one server. Each output gets every line."""
 
-    def __init__(self, file: LogFile) -> None:
-        self.file: Final = file
+    def __init__(self, *outputs: LogWriter, masks_literals: bool = False) -> None:
+        self.outputs: Final = outputs
+        self.masks_literals: Final = masks_literals
+
+    def problem(self) -> str | None:
+        """Return the reason why no new work may start, if there is one."""
+        for output in self.outputs:
+            if (problem := output.problem()) is not None:
+                return problem
+        return None
 
     def require_writable(self) -> None:
-        if (problem := self.file.problem()) is not None:
+        if (problem := self.problem()) is not None:
             raise Unavailable(
                 f"This server cannot write its query log: {problem}. Retry at another server"
             )
@@ -83,7 +91,8 @@ class Entry:
 
     def watch(self, statement: Statement) -> Statement:
         """Return the statement to run in place of ``statement``, which reports its end here."""
-        self.query, self.unparsed, self.is_watching = masked(statement.text), None, True
+        self.query = masked(statement.text, literals=self.log.masks_literals)
+        self.unparsed, self.is_watching = None, True
         self.database = statement.program.requirements.use or self.database
         return statement._replace(on_end=self._end_statement)
 
@@ -105,7 +114,9 @@ class Entry:
         self._write(event, error)
 
     def _write(self, event: str, error: BaseException | None) -> None:
-        self._event, caller = event, self.caller
+        self._event, caller, query = event, self.caller, self.query
+        if self.unparsed is not None:
+            query = masked_unparsed(self.unparsed, literals=self.log.masks_literals)
         fields = {
             "time": datetime.now(UTC),
             "event": event,
@@ -114,7 +125,7 @@ class Entry:
             "executingUser": (self.impersonated or caller).name,
             "source": f"{self._connection} {caller.id}" if caller.id else self._connection,
             "transactionId": self.transaction_id,
-            "query": self.query if self.unparsed is None else masked_unparsed(self.unparsed),
+            "query": query,
             "elapsedTimeMs": int(1000 * (perf_counter() - self._began_s)),
             "annotationData": abridged_map(self.metadata) if self.metadata else {},
             "failureReason": None if error is None else _code_of(error),
@@ -125,7 +136,8 @@ class Entry:
             line = orjson.dumps(fields, option=_AS_LINE)
         except orjson.JSONEncodeError:  # a lone surrogate, which only an escape can represent
             line = json.dumps(fields, default=datetime.isoformat).encode() + b"\n"
-        self.log.file.append(line)
+        for output in self.log.outputs:
+            output.append(line)
 
 
 def _code_of(error: BaseException) -> str:

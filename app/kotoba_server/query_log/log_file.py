@@ -1,93 +1,140 @@
-"""Log file: a queue of lines, which one thread appends to a file in batches.
+"""Log file: the output of the query log at a path, which may also be a pipe or a device.
 
-The file is reopened for each batch, so rotation needs no signal. Lines stay queued until they
-are written; ``logging``'s handlers would drop them after an error.
+A regular file is reopened for each batch, so external rotation needs no signal. A pipe stays open,
+because its reader would take a close for the end.
 """
 
 from __future__ import annotations
 
-import logging
+import errno
 import os
-import threading
-from collections import deque
+import stat
+from contextlib import suppress
 from functools import partial
 from io import FileIO
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-__all__ = ["LogFile"]
+from cluster_core.storage.reserve import free_bytes, reserve_size
+from kotoba_server.query_log.rotation import Rotation
+from kotoba_server.query_log.writer import LogWriter, write_to_stream
 
-log = logging.getLogger("kotoba.query_log")
+__all__ = ["LogFile", "StoreDisk"]
 
-QUEUE_BYTES_MAX: Final = 32 << 20
-"""Only the lines of work that has already started can exceed it."""
-FLUSH_INTERVAL_S: Final = 0.1
-CLOSE_S_MAX: Final = 5.0
-"""A stalled disk must not keep the server from stopping."""
+_ALLOWANCE_DIVISOR: Final = 8
+"""Logs may always take the store's reserve divided by this. If the store itself has filled the
+disk, moving the logs away thus lets clients read and delete data again."""
 
 
-class LogFile:
-    """Creates the file and its folder, or raises OSError. Only one thread may append."""
+class StoreDisk(NamedTuple):
+    """The store's folder, and its configured reserve."""
 
-    def __init__(self, path: Path) -> None:
+    folder: Path
+    reserve_bytes: int
+
+    def is_threatened_by(self, log: Path) -> bool:
+        """True if the log shares the disk, and less is free than the size of the reserve.
+
+        The store refuses writes at half of that, and then releases its reserve to any writer.
+        """
+        with suppress(OSError):  # a file was just rotated, or the store's own disk has failed
+            reserve = reserve_size(str(self.folder), self.reserve_bytes)
+            is_shared = log.stat().st_dev == self.folder.stat().st_dev
+            if is_shared and free_bytes(str(self.folder)) < reserve:
+                files = filter(Path.is_file, log.parent.glob(f"*{log.suffix}*"))
+                return sum(file.stat().st_size for file in files) > reserve // _ALLOWANCE_DIVISOR
+        return False
+
+
+class LogFile(LogWriter):
+    """Creates the file and its folder, or raises OSError.
+
+    Without a ``mode``, a new file is private, and an existing one keeps its permissions.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        *,
+        rotation: Rotation | None = None,
+        mode: int | None = None,
+        store: StoreDisk | None = None,
+    ) -> None:
         self.path: Final = path
-        self._queue: deque[bytes] = deque()
-        self._batch = b""
-        """Lines that have left the queue, and are not written yet."""
-        self._appended_bytes = self._written_bytes = 0
-        """Each is changed by one thread, so appending takes no lock."""
-        self._error: str | None = None
-        self._flushing = threading.Lock()
-        self._closed = threading.Event()
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._open().close()
-        self._thread = threading.Thread(target=self._run, name="query log", daemon=True)
-        self._thread.start()
+        self._rotation = rotation
+        self._mode = mode
+        self._store = store
+        self._stream: int | None = None
+        _create_folder(path.parent, mode)
+        if rotation is not None:
+            rotation.delete_oldest(path)
+        if not path.is_fifo() and self._open_stream() is None:  # a pipe's reader may start later
+            self._open_file().close()
+        super().__init__(str(path))
 
-    def problem(self) -> str | None:
-        """Return the reason why no new work may start, if there is one."""
-        if self._error is None and self._appended_bytes - self._written_bytes >= QUEUE_BYTES_MAX:
-            return "its disk does not keep up"
-        return self._error
+    def _write(self, lines: bytearray) -> int:
+        if (stream := self._open_stream()) is not None:
+            return write_to_stream(stream, lines)
+        with self._open_file() as file:
+            if self._rotation is None or self.path.is_symlink():
+                length = len(lines)
+            elif not (length := self._rotation.fitting_bytes(lines, file.tell())):
+                self._rotation.rotate(self.path)
+                return 0
+            _append_whole(file, lines[:length])
+        return length
 
-    def append(self, line: bytes) -> None:
-        self._appended_bytes += len(line)
-        self._queue.append(line)
+    def _check(self) -> None:
+        if self._open_stream() is None:
+            self._open_file().close()
+            if self._store is not None and self._store.is_threatened_by(self.path):
+                raise OSError(errno.ENOSPC, "the store needs the remaining disk space")
 
-    def flush(self) -> None:
-        """Try to write all queued lines. Without any, check that the file can be opened."""
-        with self._flushing:
-            self._batch += b"".join([self._queue.popleft() for _ in range(len(self._queue))])
+    def _release(self) -> None:
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            os.close(stream)
+
+    def _open_stream(self) -> int | None:
+        """Return the descriptor of the pipe or device that is now at the path, if there is one."""
+        if not (self.path.is_fifo() or self.path.is_char_device()):
+            self._release()
+        elif self._stream is None or not os.path.samestat(os.fstat(self._stream), self.path.stat()):
+            self._release()
             try:
-                with self._open() as file:
-                    if self._batch:
-                        _append_whole(file, self._batch)
+                self._stream = os.open(self.path, os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY)
             except OSError as error:
-                if self._error is None:
-                    log.error("cannot write %s, so data requests are refused: %s", self.path, error)
-                self._error = (error.strerror or "input/output error").lower()
-                return
-            if self._error is not None:
-                log.warning("%s can be written again", self.path)
-            self._written_bytes += len(self._batch)
-            self._batch, self._error = b"", None
+                if error.errno == errno.ENXIO:
+                    raise OSError(error.errno, "it has no reader") from None
+                raise
+        return self._stream
 
-    def close(self) -> None:
-        self._closed.set()
-        self._thread.join(CLOSE_S_MAX)
-        if lost_bytes := self._appended_bytes - self._written_bytes:
-            log.error("%d bytes were never written to %s", lost_bytes, self.path)
-
-    def _run(self) -> None:
-        while not self._closed.wait(FLUSH_INTERVAL_S):
-            self.flush()
-        self.flush()
-
-    def _open(self) -> FileIO:
-        return FileIO(self.path, "a+", opener=partial(os.open, mode=0o600))
+    def _open_file(self) -> FileIO:
+        return FileIO(self.path, "a+", opener=partial(_open_with_mode, mode=self._mode))
 
 
-def _append_whole(file: FileIO, lines: bytes) -> None:
+def _open_with_mode(path: str, flags: int, mode: int | None) -> int:
+    """The server's umask would remove the permissions of group and others."""
+    descriptor = os.open(path, flags, 0o600)
+    try:
+        if mode is not None and stat.S_IMODE(os.fstat(descriptor).st_mode) != mode:
+            os.fchmod(descriptor, mode)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def _create_folder(folder: Path, file_mode: int | None) -> None:
+    """Create the missing folders, so that whoever may read the file can reach it."""
+    missing = [path for path in (folder, *folder.parents) if not path.exists()]
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if readers := (file_mode or 0) & (stat.S_IRGRP | stat.S_IROTH):
+        for path in missing:
+            path.chmod(path.stat().st_mode | readers | readers >> 2)
+
+
+def _append_whole(file: FileIO, lines: bytearray) -> None:
     """Append all of ``lines`` or none, so that a full disk neither tears nor repeats a line."""
     size = file.tell()
     is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) not in (b"\n", b"")  # by a crash

@@ -1,7 +1,7 @@
-"""Masking: removes passwords and the secrets of URLs from the text of a statement.
+"""Masking: removes passwords and the secrets of URLs, or all literals, from a statement.
 
 Other logs drop everything after ``SET PASSWORD``. Here a comment with those words would then hide
-a statement. So in a statement that can run, only string literals and comments ever change.
+a statement. So in a statement that can run, only literals and comments ever change.
 """
 
 from __future__ import annotations
@@ -31,24 +31,44 @@ _CLOSERS: Final = {"single": "'", "double": '"', "line": "", "block": "*/"}
 _URL: Final = re.compile(r"""\w{1,10}://[^\s'"\\]*+""")
 _USER: Final = re.compile(r"\sUSER\s", re.IGNORECASE)
 _PASSWORD: Final = re.compile(r"(?<![.$])PASSWORD", re.IGNORECASE)
+_LITERAL: Final = re.compile(
+    _QUOTED.pattern
+    + r"""| (?P<bare>(?<![\w$])\d\w*+(?:\.\d\w*+)?(?:(?<=[eE])[-+]\d\w*+)?
+                   | (?<![\w$.])(?i:true|false)\b)""",
+    _QUOTED.flags,
+)
+_BEFORE_VALUES: Final = re.compile(r"(?:[^\W\d]\w*+|[\s(),.:$*-]++){0,1000}")
+"""Words and punctuation, up to the first quote, number, comparison, list or map."""
 
 
-def masked(text: str) -> str:
+def masked(text: str, *, literals: bool = False) -> str:
     """Return the text of a statement that has parsed, without its secrets.
 
     >>> masked("ALTER USER ada SET PASSWORD 'secret' SET STATUS ACTIVE")
     "ALTER USER ada SET PASSWORD '******' SET STATUS ACTIVE"
+    >>> masked("MATCH (p1 {name: 'Ada'}) SET p1.salary = 1.5e+5", literals=True)
+    "MATCH (p1 {name: '******'}) SET p1.salary = ******"
     """
+    if literals:
+        return _LITERAL.sub(_blanked, text)
     return _masked_from(text, password_offset(text))
 
 
-def masked_unparsed(text: str) -> str:
+def masked_unparsed(text: str, *, literals: bool = False) -> str:
     """Like :func:`masked`, for a text that never ran. Its keywords and quotes may be wrong."""
     text = text[:UNPARSED_CHARACTERS_MAX]
     if keyword := _PASSWORD.search(text):
         text = f"{text[: keyword.end()]} {REDACTED}"
+    if literals and (start := _BEFORE_VALUES.match(text)):
+        return masked(start[0], literals=True) + (REDACTED if start.end() < len(text) else "")
     command = _USER.search(text)
     return _without_url_secrets(_masked_from(text, command.end() if command else None))
+
+
+def _blanked(token: re.Match[str]) -> str:
+    if (kind := token.lastgroup) is None:
+        return token[0]
+    return REDACTED if kind == "bare" else token[kind] + REDACTED + _CLOSERS[kind]
 
 
 def _masked_from(text: str, offset: int | None) -> str:

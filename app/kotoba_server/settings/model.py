@@ -34,6 +34,7 @@ from kotoba_server.settings.values import (
     check_auth,
     check_auth_file,
     check_backup_targets,
+    check_file_mode,
     check_hosts,
     check_import_dir,
     check_import_hosts,
@@ -152,9 +153,21 @@ class _ProcessSettings(BaseSettings):
     oidc_file: Path | None = setting_field(None, Subject.SECURITY)
     """File with Neo4j's dbms.security.oidc.* settings, the same on all servers. Tokens of these
     identity providers then work like API keys. Default: no single sign-on."""
-    query_log_dir: Path | None = setting_field(None, Subject.SECURITY)
+    query_log_dir: Path | None = setting_field(None, Subject.QUERY_LOG)
     """Folder of the query log, <node id>.jsonl, which has a line for each statement and data
     request. While it cannot be written, the server refuses them. Default: no query log."""
+    query_log_stdout: bool = setting_field(False, Subject.QUERY_LOG)
+    """Write the query log to standard output, with or without --query-log-dir. All other output
+    then goes to standard error."""
+    query_log_file_bytes_max: int | None = setting_field(None, Subject.QUERY_LOG, ge=1_024)
+    """Size at which the file in --query-log-dir is rotated. Default: no rotation."""
+    query_log_files_max: int | None = setting_field(None, Subject.QUERY_LOG, ge=1)
+    """Number of rotated files that each server keeps; it deletes older ones. Default: all."""
+    query_log_file_mode: str | None = setting_field(None, Subject.QUERY_LOG)
+    """Permissions of the file in --query-log-dir, in octal, such as 0640 for a log shipper in the
+    server's group. Default: 0600 for a new file."""
+    query_log_mask_literals: bool = setting_field(False, Subject.QUERY_LOG)
+    """Replace the strings, numbers, booleans and comments of logged statements by asterisks."""
     tls_shared_name: str | None = setting_field(None, Subject.SECURITY)
     """DNS name in a certificate that all servers share, as the pods of one template do. Peers are
     then the holders of a certificate from --tls-ca with exactly this name. Default: each server has
@@ -234,6 +247,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_auth = field_validator("auth")(check_auth)
     _check_auth_file = field_validator("auth_file")(check_auth_file)
     _check_oidc_file = field_validator("oidc_file")(check_oidc_file)
+    _check_file_mode = field_validator("query_log_file_mode")(check_file_mode)
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)
@@ -295,6 +309,20 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         if self.timeout_ms > self.timeout_ms_max:
             raise ValueError("--timeout-ms must not be above --timeout-ms-max")
         return self
+
+    @model_validator(mode="after")
+    def _check_query_log(self) -> NodeSettings:
+        if self.query_log_files_max and not self.query_log_file_bytes_max:
+            raise ValueError("--query-log-files-max needs --query-log-file-bytes-max")
+        if self.query_log_file_bytes_max and self.query_log_dir is None:
+            raise ValueError("--query-log-file-bytes-max needs --query-log-dir")
+        if self.query_log_file_mode and self.query_log_dir is None:
+            raise ValueError("--query-log-file-mode needs --query-log-dir")
+        return self
+
+    @property
+    def has_query_log(self) -> bool:
+        return self.query_log_stdout or self.query_log_dir is not None
 
     @property
     def primary_key(self) -> str | None:

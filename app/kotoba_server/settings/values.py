@@ -26,6 +26,7 @@ __all__ = [
     "check_auth",
     "check_auth_file",
     "check_backup_targets",
+    "check_file_mode",
     "check_hosts",
     "check_import_dir",
     "check_import_hosts",
@@ -159,6 +160,12 @@ def check_networks(value: tuple[str, ...]) -> tuple[str, ...]:
     for network in value:
         ip_network(network)
     return value
+
+
+def check_file_mode(mode: str | None) -> str | None:
+    if mode is not None and not re.fullmatch("0?6[046][046]", mode):
+        raise ValueError(f"{mode!r} is not an octal mode such as 0600, 0640 or 0644")
+    return mode
 
 
 def check_hosts(value: tuple[str, ...]) -> tuple[str, ...]:

@@ -48,7 +48,7 @@ def query_log_failed(facts: Facts) -> Iterator[Issue]:
                 code="query_log_failed",
                 severity="critical",
                 summary=f"{name} cannot write its query log, and refuses data requests: {problem}",
-                action="Free space in its --query-log-dir, or repair that folder. "
+                action="Free space in its --query-log-dir, or repair that folder or the reader. "
                 "The server resumes by itself. Check its disks with",
                 command="df -h",
                 nodes=[name],

@@ -23,7 +23,7 @@ def new_user(name):
 class LoggedServer(Tenancy):
     def __init__(self, cluster, gateway, client, bolt):
         super().__init__(cluster, gateway, client)
-        self.bolt, self.file = bolt, gateway.access.query_log.file
+        self.bolt, self.file = bolt, gateway.access.query_log.outputs[0]
         self._lines_read = 0
 
     async def administer(self, *statements):

@@ -54,3 +54,21 @@ def test_only_a_text_that_never_ran_is_cut():
     text = f"RETURN 'https://example.com/a', '{'é' * UNPARSED_CHARACTERS_MAX}'"
     assert masked(text) == text
     assert masked_unparsed(text) == text[:UNPARSED_CHARACTERS_MAX]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("RETURN 12, 1.5E-3, 0xFF, 0o17, 1_000, x[1..20]", "RETURN #, #, #, #, #, x[#..#]"),
+        ("""RETURN 'it\\'s', "a // b", {ill:TRUE}""", """RETURN '#', "#", {ill:#}"""),
+        ("/* Ada's */ MATCH (n) // 7\nDELETE n", "/*#*/ MATCH (n) //#\nDELETE n"),
+        ("RETURN n1.true, $1, `it's 2`, falsely", "RETURN n1.true, $1, `it's 2`, falsely"),
+    ],
+)
+def test_all_literals_can_be_masked(text, expected):
+    assert masked(text, literals=True) == expected.replace("#", "******")
+
+
+@pytest.mark.parametrize("value", ["'O'Brien'", "“Ada”", "{name: Ada", "= Ada L", "12 34"])
+def test_with_masked_literals_an_unparsed_text_ends_before_its_first_value(value):
+    assert masked_unparsed(f"MATCH (n1) RETRN {value}", literals=True) == "MATCH (n1) RETRN ******"
