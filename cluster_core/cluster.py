@@ -78,6 +78,8 @@ class KotobaCluster(
       address. ``peer_address`` is a separate address for peers, and ``bolt_address`` the address
       for Bolt drivers, if your program serves them.
     - ``surroundings`` gives :meth:`issues` the host facts that only your program knows.
+    - ``refusals`` names the causes for which your program turns clients away at present
+      (``server/refusals.py``). It is called five times a second.
     - ``settings`` gives ``SHOW SETTINGS`` your program's settings.
     - ``open_engine`` is called at startup, and again when a full disk has room; all Raft state is
       then rebuilt from disk. After any other disk failure the server has no replicas until the
@@ -105,6 +107,7 @@ class KotobaCluster(
         open_target: Callable[[str], Target] | None = None,
         other_cluster: OtherCluster | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
+        refusals: Callable[[], Sequence[str]] = tuple,
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
@@ -129,6 +132,7 @@ class KotobaCluster(
             open_target=open_target,
             other_cluster=other_cluster,
             surroundings=surroundings,
+            refusals=refusals,
             http_get=http_get,
             settings=settings,
         )

@@ -86,6 +86,7 @@ __all__ = [
     "ReadOnly",
     "Refused",
     "RefusedBefore",
+    "Refusing",
     "RequestError",
     "RetryError",
     "StorageDamaged",
@@ -305,6 +306,10 @@ class Unavailable(RetryError):
 
 class ClockCeiling(Unavailable):
     """The clock cannot issue a timestamp above ``ceiling`` until a higher one is durable."""
+
+
+class Refusing(Unavailable):
+    """The cause lasts, and is this server's own. A new connection may reach another server."""
 
 
 class CutOff(Unavailable):

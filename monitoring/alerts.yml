@@ -82,6 +82,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs, and cannot serve"
 
+      - alert: KotobaRefusesClients
+        expr: kotoba_refusing == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients: {{ $labels.cause }}"
+
       - alert: KotobaNotConnected
         expr: kotoba_peers_connected < ignoring(state) kotoba_cluster_nodes{state="active"} - 1
         for: 2m

@@ -26,7 +26,9 @@ from cluster_core.server.health import (
     readiness_of,
     replication_lag_ms,
     status_of,
+    with_refusals,
 )
+from cluster_core.server.refusals import CAUSES
 
 __all__ = ["StatusApi"]
 
@@ -63,11 +65,17 @@ class StatusApi(FacadeBase):
 
     async def readiness(self) -> ReadyStatus:
         """Report whether this server has joined, its disk works, and most partitions are led."""
-        return readiness_of(self.observed, self._selected)
+        view = self.observed
+        return with_refusals(view, readiness_of(view, self._selected))
 
     async def caught_up(self) -> ReadyStatus:
         """Report whether this server is ready, and its replicas have caught up since it started."""
-        return catch_up_of(self.observed)
+        view = self.observed
+        return with_refusals(view, catch_up_of(view))
+
+    def has_substitute(self) -> bool:
+        """Return True if this server refuses clients that another server would serve."""
+        return self.founded is not None and bool(self.founded.refusals.substitutes())
 
     async def ready(self, timeout: float = 30.0) -> None:
         """Wait until this server has joined and most partitions have a reachable leader.
@@ -108,6 +116,7 @@ class StatusApi(FacadeBase):
             tasks=node.supervisor.statuses(),
             columns=node.column_metrics,
             search=node.search_metrics,
+            refusals=[(cause, cause in node.refusals.own) for cause in CAUSES],
             locks=node.lock_metrics,
             expiry=node.expiry_metrics,
             expiry_policies=node.databases.expiry_statuses(),

@@ -75,6 +75,7 @@ from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.budgets import Budgets
 from cluster_core.server.events import EventReporter
+from cluster_core.server.refusals import Refusals
 from cluster_core.storage.database_folders import database_folder
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.txn.atomic import AtomicExecutor
@@ -122,6 +123,7 @@ class Shared(Protocol):
     column_folder: Folder
     host: ReplicationHost
     member_directory: MemberDirectory
+    refusals: Refusals
     closed: ClosedTimestamps
     staleness_bound: StalenessBound
     replica_tables: ReplicaTables
@@ -296,14 +298,16 @@ class Database:
 
     def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
         """Create the write path and bulk deletion."""
-        config = self.config
+        config, server = self.config, self._server
         self.writes = Writes(
             self.router,
             delivery,
             config,
             self._server.random,
             self.queries.locate_edges,
-            self._server.member_directory.address_of,
+            lambda peer: (
+                None if server.refusals.of(peer) else server.member_directory.address_of(peer)
+            ),
             Merges(
                 self.indexes, owners, delivery, config.limits, self.partitions, self._server.random
             ),

@@ -77,6 +77,7 @@ __all__ = [
     "readiness_of",
     "replication_lag_ms",
     "status_of",
+    "with_refusals",
 ]
 
 
@@ -434,6 +435,7 @@ def health_of(
         for group in sorted(distrusted)
         if group == META_GROUP or group in groups
     ]
+    reasons += _refusal_reasons(cluster.founded)
     reasons += _redundancy_reasons(cluster.founded, groups)
     return HealthStatus(
         is_healthy=not reasons,
@@ -441,13 +443,25 @@ def health_of(
         reasons=reasons,
         can_serve=cluster.has_replicas
         and status.membership.has_quorum
-        and not cluster.fatal_failures,
+        and not cluster.fatal_failures
+        and not cluster.founded.refusals.substitutes(),
     )
 
 
 def _title(node: Server, group: GroupId) -> str:
     database = node.database_catalog.of_group(group)
     return title_of(group) if database is None else database.partitions.title_of(group)
+
+
+def _refusal_reasons(node: Server) -> list[str]:
+    reasons = [
+        f"{member.name} {refusal}"
+        for member in node.member_directory.members
+        for refusal in node.refusals.of(member.node_id)
+    ]
+    if not node.credentials.is_current:
+        reasons.append(f"{name_of(node.node_id)} has not received the current API keys and users")
+    return reasons
 
 
 def _redundancy_reasons(node: Server, groups: Collection[GroupId]) -> list[str]:
@@ -473,6 +487,15 @@ def _redundancy_reasons(node: Server, groups: Collection[GroupId]) -> list[str]:
 def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> ReadyStatus:
     """Only the partitions of one database count, by default those of ``neo4j``."""
     return _readiness(cluster, database, ())
+
+
+def with_refusals(cluster: ServerView, ready: ReadyStatus) -> ReadyStatus:
+    """Return readiness for a load balancer: a server that has a substitute is not ready."""
+    node = cluster.founded
+    if node is None or not node.refusals.substitutes():
+        return ready
+    refusals = (f"this server {refusal}" for refusal in node.refusals.of(node.node_id))
+    return replace(ready, is_ready=False, missing=[*ready.missing, *refusals])
 
 
 def availability_of(cluster: ServerView) -> ReadyStatus:

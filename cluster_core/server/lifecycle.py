@@ -118,6 +118,7 @@ class Lifecycle:
         open_target: Callable[[str], Target] | None,
         other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
+        refusals: Callable[[], Sequence[str]],
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
@@ -161,6 +162,7 @@ class Lifecycle:
         self._was_full = False
         """True if this process reported a full disk and has reopened its store since."""
         self._surroundings = surroundings
+        self._refusals = refusals
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
         self._quorum_guard: QuorumGuard | None = None
@@ -464,6 +466,7 @@ class Lifecycle:
             first_number=first_number,
             on_removed=self._leave,
             is_ready=lambda: availability_of(self.observed).is_ready,
+            refusals=self._refusals,
             http_get=self._http_get,
             settings=self._settings,
             search_runtime=self.search_runtime,

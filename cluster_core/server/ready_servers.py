@@ -13,6 +13,7 @@ from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.common.types import NodeId
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
+from cluster_core.server.refusals import Refusals
 
 __all__ = ["ReadyServers"]
 
@@ -26,11 +27,16 @@ class ReadyServers:
     """Exchanges readiness with the peers. ``is_ready()`` is this server's own."""
 
     def __init__(
-        self, rpc: PeerRpc, directory: MemberDirectory, is_ready: Callable[[], bool]
+        self,
+        rpc: PeerRpc,
+        directory: MemberDirectory,
+        is_ready: Callable[[], bool],
+        refusals: Refusals,
     ) -> None:
         self._rpc = rpc
         self._directory = directory
         self._is_ready = is_ready
+        self._refusals = refusals
         self._has_bolt = directory.place_of(rpc.node_id).bolt_address is not None
         self.is_stopping = False
         self._announced = False
@@ -54,6 +60,7 @@ class ReadyServers:
 
     def look(self) -> None:
         """Announce a change of this server's readiness."""
+        self._refusals.look()
         if not self._has_bolt:
             return
         self._looks += 1
@@ -76,6 +83,9 @@ class ReadyServers:
         self._peers.pop(peer, None)
 
     def _own_state(self) -> bool:
+        substitutes = self._refusals.substitutes()
+        if substitutes and self._directory.bolt_addresses(substitutes):
+            return False
         return not self.is_stopping and self._is_ready()
 
     async def _serve(self, peer: NodeId, is_ready: bool) -> None:

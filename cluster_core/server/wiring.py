@@ -86,6 +86,7 @@ from cluster_core.server.housekeeping import Housekeeping
 from cluster_core.server.join import JoinProgress
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.server.ready_servers import ReadyServers
+from cluster_core.server.refusals import Refusals
 from cluster_core.server.repair import Replacements
 from cluster_core.server.upkeep import DatabaseUpkeep
 from cluster_core.topology.membership.bootstrap import InitialCluster
@@ -125,6 +126,7 @@ class Subsystems(ABC):
         on_storage_error: Callable[[KotobaError], None],
         on_removed: Callable[[], None],
         is_ready: Callable[[], bool],
+        refusals: Callable[[], Sequence[str]],
         storage_was_full: bool = False,
         first_number: int = 0,
         http_get: HttpGet | None = None,
@@ -179,6 +181,7 @@ class Subsystems(ABC):
         self._wire_backups(meta)
         self._wire_cleanup()
         self._wire_standby(meta, other_cluster)
+        self.refusals = Refusals(self.rpc, refusals, is_ready)
         self._wire_housekeeping(is_ready)
 
     # Wiring, in the order of construction.
@@ -526,7 +529,7 @@ class Subsystems(ABC):
         )
 
     def _wire_housekeeping(self, is_ready: Callable[[], bool]) -> None:
-        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready)
+        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready, self.refusals)
         self.housekeeping = Housekeeping(
             self.node_id,
             self.config.raft,

@@ -655,6 +655,9 @@ class FakeDatabase:
         self._note("ready")
         return self.ready
 
+    def has_substitute(self) -> bool:
+        return False
+
     async def caught_up(self) -> ReadyStatus:
         self._note("caught_up")
         return self.ready
@@ -677,6 +680,7 @@ class FakeDatabase:
             subscribers=3,
             subscribers_dropped=1,
             cache_hits=90,
+            refusals=[("query_log", False)],
             cache_misses=10,
             cache_bytes=7_000,
             memory=self.memory.metrics(),

@@ -6,6 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
+import neo4j
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run, node_command
@@ -89,3 +90,41 @@ def test_standard_output_has_only_the_lines_of_the_log(tmp_path, options):
     for lines in (output, file.read_bytes()):
         queries = [json.loads(line)["query"] for line in lines.splitlines()]
         assert queries == ["RETURN ******", "RETRN ******"]
+
+
+def test_a_server_without_its_log_attracts_no_clients(tmp_path):
+    options = {"query_log_dir": tmp_path, "partition_count": 3}
+    with LocalCluster(3, options=options, bolt_port=free_run(3)) as cluster:
+        cluster.wait_settled()
+        healthy, _, failing = cluster.nodes.values()
+        (tmp_path / "link").symlink_to(tmp_path)
+        log = (tmp_path / "link").replace(tmp_path / f"{failing.node_id}.jsonl")
+        with (
+            neo4j.GraphDatabase.driver(f"bolt://{healthy.bolt_address}") as driver,
+            httpx.Client(base_url=failing.url, timeout=60) as client,
+        ):
+
+            def is_routed_to():
+                table = driver.execute_query("CALL dbms.routing.getRoutingTable({}, 'neo4j')")
+                return failing.bolt_address in str(table.records[0]["servers"])
+
+            eventually(lambda: not is_routed_to(), 60)
+            for path in ("/readyz", "/readyz/caught-up", "/v1/health"):
+                response = client.get(path)
+                assert (response.status_code, "query log" in response.text) == (503, True)
+            assert 'kotoba_refusing{cause="query_log"} 1' in client.get("/metrics").text
+            for number in range(20):  # the keys spread over all leaders
+                client.post(
+                    f"{healthy.url}/v1/operations",
+                    json={"op": "create_node", "properties": {}},
+                    headers={"Idempotency-Key": f"key-{number}"},
+                    follow_redirects=True,
+                ).raise_for_status()
+            with (
+                neo4j.GraphDatabase.driver(f"bolt://{failing.bolt_address}") as direct,
+                direct.session() as session,
+                pytest.raises(neo4j.exceptions.TransientError, match="query log"),
+            ):
+                session.run("RETURN 1")
+            log.unlink()
+            eventually(is_routed_to, 60)

@@ -34,7 +34,7 @@ from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
-from cluster_core.server import forwarding
+from cluster_core.server import forwarding, refusals
 from cluster_core.server.ready_servers import _READY
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
@@ -318,6 +318,7 @@ async def _prepare_and_replace(cluster: KotobaCluster) -> None:
     """Send the requests of an upgrade and of a store repair, in forms that change nothing."""
     node = cluster.node
     node.rpc.notify(min(node.peers_up), _READY, True)  # sent only by servers with a Bolt port
+    node.rpc.notify(min(node.peers_up), refusals._STATE, refusals._State(True, []))
     await node.rpc.call(min(node.peers_up), PREPARE, node.cluster_version.current, within(5))
     stranger = msgspec.msgpack.encode(
         [node.initial_cluster.cluster_id, "stranger", "store", "test"]

@@ -249,6 +249,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="KotobaNoServerReady"}', value: 1}
 
+  - name: a server cannot write its query log
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'kotoba_refusing{instance="a", cause="query_log"}', values: 1x9}
+      - {series: 'kotoba_refusing{instance="a", cause="certificate"}', values: 0x9}
+    promql_expr_test:
+      - expr: *pages
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="KotobaRefusesClients"}', value: 1}
+
   - name: a background task crashes once
     interval: 1m
     input_series:

@@ -20,7 +20,7 @@ from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
-from cluster_core.errors import KotobaError, Terminated, Unavailable
+from cluster_core.errors import KotobaError, Refusing, Terminated, Unavailable
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, TransactionMode, mode_of
 from kotoba_server.bolt.failures import failure_of
@@ -634,6 +634,8 @@ class BoltHandler:
 
     def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
         is_final = isinstance(error, Violation | Unauthorized)
+        # A pool would otherwise reuse this connection, and never pass its load balancer again.
+        is_final |= isinstance(error, Refusing) and self._database.has_substitute()
         if is_ignored and not is_final:
             self.out += IGNORED
         else:

@@ -322,6 +322,16 @@ def _compose(
             known.plugins_fingerprint = plugins.fingerprint
         return known
 
+    def refusals() -> list[str]:
+        providers = sign_on.providers if sign_on else []
+        causes = {
+            "query_log": query_log is not None and query_log.problem() is not None,
+            "no_credentials": (wants_keys or sign_on is not None) and not has_keys(),
+            "certificate": tls is not None and tls.left_s <= 0,
+            "signing_keys": any(provider.refuses_all_tokens for provider in providers),
+        }
+        return [cause for cause, applies in causes.items() if applies]
+
     cluster = KotobaCluster(
         settings.node_id,
         settings.cluster_config(),
@@ -335,14 +345,17 @@ def _compose(
             settings.primary_addresses, settings.primary_key, settings.primary_ca
         ),
         surroundings=surroundings,
+        refusals=refusals,
         http_get=http_get,
         settings=lambda: listed_settings(settings),
     )
     cluster.memory.process = ProcessMemory()
 
+    def has_keys() -> bool:
+        return cluster.identify(None, may_be_old=True) is None
+
     def keys_bypassed() -> list[str]:
-        has_keys = cluster.identify(None, may_be_old=True) is None
-        return way_past_keys(settings) if has_keys else []
+        return way_past_keys(settings) if has_keys() else []
 
     def cautions() -> list[str]:
         return [
@@ -414,14 +427,19 @@ class _Stdin(asyncio.Protocol):
 
 
 async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
-    """Report when the server is ready and, periodically until then, what is missing."""
+    """Report when the server is ready and, periodically until then, what is missing.
+
+    Refusals do not count: ``systemctl start`` must not wait for an identity provider.
+    """
+    from cluster_core.server.health import readiness_of
+
     loop = asyncio.get_running_loop()
     began = loop.time()
     remind_at = began + _FIRST_REMINDER_S
-    ready = await cluster.readiness()
+    ready = readiness_of(cluster.observed)
     if not ready.joined:  # systemd may start its peers only after it
         tell_manager(state="READY", status="waiting for a cluster")
-    while not (ready := await cluster.readiness()).is_ready:
+    while not (ready := readiness_of(cluster.observed)).is_ready:
         if ready.joined and loop.time() >= remind_at:  # bootstrap logs its own obstacles
             remind_at += _REMINDER_S
             missing = "; ".join(ready.missing) or "not ready yet"

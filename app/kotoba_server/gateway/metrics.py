@@ -266,6 +266,12 @@ def _standby_lag_s(follow: FollowStatus | None) -> float:
 
 
 def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
+    yield _gauges(
+        "kotoba_refusing",
+        "1 for each cause for which this server refuses clients, else 0.",
+        "cause",
+        dict(measures.refusals),
+    )
     failures = CounterMetricFamily(
         "kotoba_operations_failed",
         "Operations that failed for clients of this server, by error code.",

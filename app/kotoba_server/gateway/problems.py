@@ -40,6 +40,7 @@ from cluster_core.errors import (
     PasswordChangeRequired,
     PreconditionFailed,
     ReadOnly,
+    Refusing,
     RequestError,
     RetryError,
     StorageFailed,
@@ -242,7 +243,7 @@ def problem_response(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpR
         own.append((b"retry-after", b"%d" % getattr(error, "retry_after_s", 1)))
     if isinstance(error, Unauthorized):
         own.append((b"www-authenticate", b'Bearer realm="kotoba"'))
-    if isinstance(error, Draining):
+    if isinstance(error, Draining | Refusing):
         own.append((b"connection", b"close"))
     if isinstance(error, MethodNotAllowed):
         own.append(ascii_header("Allow", ", ".join(error.extra.get("allow", ()))))

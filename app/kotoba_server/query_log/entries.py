@@ -19,7 +19,7 @@ import orjson
 from cluster_core.common.reports.activity import ClientInfo, database_of_transaction
 from cluster_core.common.security.principals import Principal
 from cluster_core.coordinator.statements.activity.registry import abridged_map
-from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.errors import KotobaError, Refusing
 from kotoba_server.query_log.masking import masked, masked_unparsed
 from kotoba_server.query_log.writer import LogWriter
 
@@ -48,7 +48,7 @@ class QueryLog:
 
     def require_writable(self) -> None:
         if (problem := self.problem()) is not None:
-            raise Unavailable(
+            raise Refusing(
                 f"This server cannot write its query log: {problem}. Retry at another server"
             )
 

@@ -201,3 +201,5 @@ class ServerMetrics(NamedTuple):
     expiry: ExpiryMetrics = ExpiryMetrics()
     expiry_policies: Sequence[ExpiryStatus] = ()
     """The policies of the databases that this server sweeps."""
+    refusals: Sequence[tuple[str, bool]] = ()
+    """Each cause for which a server may refuse clients, and whether it applies."""

@@ -75,7 +75,8 @@ increase.
 class Writes:
     """Accepts single operations, batches and transactions from clients.
 
-    ``locate(edges, deadline)`` finds the source of each edge that exists.
+    ``locate(edges, deadline)`` finds the source of each edge that exists. ``address_of(leader)``
+    is None if no client should be redirected there; the write is then forwarded.
     """
 
     def __init__(
@@ -85,7 +86,7 @@ class Writes:
         config: ClusterConfig,
         random: Random,
         locate: LocateEdges,
-        address_of: Callable[[NodeId], str],
+        address_of: Callable[[NodeId], str | None],
         merges: Merges,
         format1: Format1Requests,
         admission: WriteAdmission,
@@ -337,8 +338,8 @@ class Writes:
     async def _require_leader_here(self, item: Item, deadline: float) -> None:
         group = group_of(item.partition)
         node = await self._router.leader_for_client(group, deadline)
-        if node != self._router.node_id:
-            leader = {"node_id": name_of(node), "address": self._address_of(node)}
+        if node != self._router.node_id and (address := self._address_of(node)) is not None:
+            leader = {"node_id": name_of(node), "address": address}
             extra: dict[str, Any] = {"leader": leader}
             if item.nonce:
                 extra["nonce"] = item.nonce.hex()

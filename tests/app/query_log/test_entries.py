@@ -181,6 +181,7 @@ async def test_no_data_is_served_until_the_file_can_be_written_again(server, tmp
         else:
             response = await server.send(route, None, server.known["neo4j"], ROOT)
             assert (response.status_code, "query log" in response.text) == (503, True), route
+            assert response.headers["connection"] == "close", route
     for message in ((COMMIT,), run("CREATE (:Late)"), (BEGIN, {})):
         assert (await wire.ask(message))[0].startswith("TransientError.")
         await wire.ask((RESET,))
@@ -191,3 +192,11 @@ async def test_no_data_is_served_until_the_file_can_be_written_again(server, tmp
     assert server.new_lines("event") == [("rollback",)]
     late = await server.cypher("neo4j", "MATCH (n:Late) RETURN count(n)", ROOT)
     assert late.json()["rows"] == [[0]]
+
+
+async def test_a_refused_driver_must_reconnect_if_another_server_can_serve(server, monkeypatch):
+    wire = await server.bolt.client(ROOT_KEY)
+    monkeypatch.setattr(server.file, "problem", lambda: "broken pipe")
+    monkeypatch.setattr(server.gateway.database, "has_substitute", lambda: True)
+    assert await wire.ask(run("RETURN 1")) == ["TransientError.General.DatabaseUnavailable"]
+    assert await wire.reader.read() == b""

@@ -18,7 +18,7 @@ import jwt
 import msgspec
 
 from cluster_core.common.ports import HttpGet, HttpRequest
-from cluster_core.errors import Overloaded, Unavailable, Unreachable
+from cluster_core.errors import Overloaded, Refusing, Unavailable, Unreachable
 from kotoba_server.settings.oidc import ProviderSettings, check_url
 
 __all__ = ["ALGORITHMS", "IdentityProvider", "SigningKey"]
@@ -127,9 +127,13 @@ class IdentityProvider:
             raise self.unavailable()
         return keys
 
+    @property
+    def refuses_all_tokens(self) -> bool:
+        return self.problem is not None and not self._trusted_keys(None)
+
     def unavailable(self) -> Unavailable:
         """The error omits :attr:`problem`, because its recipient is not authenticated."""
-        return Unavailable(
+        return Refusing(
             f"This server cannot fetch the keys of the identity provider {self.settings.id}; "
             "`kotoba issues` has the reason"
         )

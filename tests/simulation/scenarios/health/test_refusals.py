@@ -1,0 +1,63 @@
+"""Tests that a server that refuses its clients diverts them, while another can serve them."""
+
+import asyncio
+
+import pytest
+
+from cluster_core.catalog.servers.member_directory import MemberDirectory
+from cluster_core.server.refusals import Refusals
+from tests.simulation.harness.world import World, play
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
+
+pytestmark = pytest.mark.simulation
+
+
+async def in_service(world: World, *causes: str) -> list[bool]:
+    """Give the first servers a cause each, or none. Return which of them attract clients."""
+    nodes = world.nodes[: len(causes)]
+    for node, cause in zip(nodes, causes, strict=True):
+        node.cluster.node.refusals._causes = cause.split
+    await asyncio.sleep(1.0)
+    return [await node.ask(attracts_clients) for node in nodes]
+
+
+async def attracts_clients(cluster) -> bool:
+    is_ready = (await cluster.readiness()).is_ready
+    assert (await cluster.caught_up()).is_ready == is_ready
+    assert (await cluster.check_health()).can_serve == is_ready
+    assert (cluster.node.node_id in await cluster.ready_bolt_addresses()) == is_ready
+    return is_ready
+
+
+@pytest.fixture(autouse=True)
+def names_as_bolt_addresses(monkeypatch):
+    monkeypatch.setattr(MemberDirectory, "bolt_addresses", lambda self, among: sorted(among))
+
+
+def test_only_the_servers_that_refuse_least_stay_in_service():
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        first, _, last = world.nodes
+        log, keys = "query_log", "signing_keys"
+        assert await in_service(world, log, "", "") == [False, True, True]
+        assert (await last.ask(lambda cluster: cluster.check_health())).reasons == [
+            f"{first.name} cannot write its query log, and refuses data requests"
+        ]
+        assert await in_service(world, log, log, log) == [True, True, True]
+        assert await in_service(world, f"{log} {keys}", keys, keys) == [False, True, True]
+        assert await in_service(world, "", "", "") == [True, True, True]
+        assert (await last.ask(lambda cluster: cluster.check_health())).is_healthy
+        assert await in_service(world, keys, keys, "") == [False, False, True]
+        await last.ask(lambda cluster: cluster.node.hand_over())
+        assert await in_service(world, keys, keys) == [True, True]
+
+    play(0, scenario, config=IDLE)
+
+
+def test_a_peer_of_an_earlier_release_is_no_substitute(monkeypatch):
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        assert await in_service(world, "signing_keys", "", "") == [True, True, True]
+
+    monkeypatch.setattr(Refusals, "_serve", lambda *_: asyncio.sleep(0))
+    play(0, scenario, config=IDLE)
