@@ -35,6 +35,7 @@ from kotoba_server.private_files import close_to_others, write_privately
 from kotoba_server.settings import NodeSettings, SettingError, load_settings
 from kotoba_server.settings.listing import listed_settings
 from kotoba_server.settings.oidc import read_oidc_file
+from kotoba_server.settings.uniform import uniform_settings
 from kotoba_server.tls import BadCertificate, NodeTls, TlsFiles
 from kotoba_server.traces import start_traces
 
@@ -310,8 +311,10 @@ def _compose(
     from kotoba_server.peers.http_get import http_get
     from kotoba_server.peers.standby_client import HttpPrimaryClient
 
+    uniform = uniform_settings(settings)
+
     def surroundings() -> Surroundings:
-        known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()))
+        known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()), uniform_settings=uniform)
         if tls is not None:
             known.certificate = Certificate(int(tls.left_s), is_refused=tls.problem is not None)
         if sign_on is not None:

@@ -88,6 +88,7 @@ Code = Literal[
     "oidc_differs",
     "oidc_unreachable",
     "plugins_differ",
+    "settings_differ",
     "certificate_expires",
     "certificate_refused",
     "versions_differ",
@@ -138,6 +139,8 @@ class Surroundings(msgspec.Struct, array_like=True):
     """The reason why the query log cannot be written."""
     plugins_fingerprint: str = ""
     """A hash of the source files of the plugins; empty without any."""
+    uniform_settings: dict[str, str] = {}
+    """The values that must be equal on all servers, by option."""
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):

@@ -16,6 +16,7 @@ __all__ = [
     "keys_bypassed",
     "plugins_differ",
     "query_log_failed",
+    "settings_differ",
     "task_failed",
     "versions_differ",
 ]
@@ -111,6 +112,28 @@ def plugins_differ(facts: Facts) -> Iterator[Issue]:
             severity="warning",
             summary=f"the servers have different plugins: {places}",
             action="Restart them with the same files in --plugins-dir, one at a time",
+            command="kotoba issues --watch",
+            nodes=sorted(map(name_of, facts.reports)),
+        )
+
+
+def settings_differ(facts: Facts) -> Iterator[Issue]:
+    """A server whose release does not report a setting is left out of its comparison."""
+    by_option: dict[str, dict[str, list[NodeName]]] = defaultdict(dict)
+    for node, report in sorted(facts.reports.items()):
+        for option, value in report.surroundings.uniform_settings.items():
+            by_option[option].setdefault(value, []).append(name_of(node))
+    differences = []
+    for option, by_value in sorted(by_option.items()):
+        if len(by_value) > 1:
+            places = ", ".join(f"{value} at {listed(nodes)}" for value, nodes in by_value.items())
+            differences.append(f"{option} is {places}" if facts.shows_users else option)
+    if differences:
+        yield Issue(
+            code="settings_differ",
+            severity="warning",
+            summary=f"the servers have different settings: {'; '.join(differences)}",
+            action="Restart them with the same values, one at a time",
             command="kotoba issues --watch",
             nodes=sorted(map(name_of, facts.reports)),
         )

@@ -70,6 +70,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     sign_on.oidc_differs,
     sign_on.oidc_unreachable,
     host.plugins_differ,
+    host.settings_differ,
     replicas.rebalancing_paused,
     host.versions_differ,
 )

@@ -428,6 +428,16 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         with_report("node1", sparing_expiries=[ExpiryStatus("shop", "carts", warning="seconds")]),
         [("warning", "expiry_in_seconds", "the expiry policy carts of database shop spares")],
     ),
+    (
+        replace(
+            WELL,
+            reports={
+                name: report(surroundings=Surroundings(uniform_settings={"--tick-ms": value}))
+                for name, value in zip(NODES, "556", strict=True)
+            },
+        ),
+        [("warning", "settings_differ", "the servers have different settings: --tick-ms is 5 at")],
+    ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (
         around("node1", [], False, Certificate(5 * 86_400)),
