@@ -4,7 +4,9 @@ import httpx
 import pytest
 from neo4j import AsyncGraphDatabase, Query
 from neo4j.exceptions import Neo4jError
+from typer.testing import CliRunner
 
+from kotoba_server.cli.server import server_app
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.fuzz.runs import serving
 
@@ -58,3 +60,14 @@ async def test_only_the_timeout_of_a_client_gets_its_code():
             )
             (error,) = response.json()["errors"]
             assert [implicit.value.code, explicit.value.code, error["code"]] == [code] * 3
+
+
+@pytest.mark.parametrize(
+    ("options", "variable"), [(["--neo4j-behaviours=float-lists"], None), ([], "float-lists")]
+)
+def test_the_development_cluster_passes_them_to_its_servers(options, variable, monkeypatch):
+    calls = []
+    monkeypatch.setattr("kotoba_server.cli.commands.dev.dev", lambda *given: calls.append(given))
+    CliRunner().invoke(server_app, ["dev", *options], env={"KOTOBA_NEO4J_BEHAVIOURS": variable})
+    ((*_, settings, _),) = calls
+    assert settings["neo4j_behaviours"] == "float-lists"

@@ -163,6 +163,12 @@ def _dev(
         Literal["serializable", "read-committed"],
         typer.Option(help="Isolation level of explicit transactions."),
     ] = "serializable",
+    neo4j_behaviours: Annotated[
+        str,
+        typer.Option(
+            help="Comma-separated opt-in behaviours of Neo4j.", envvar="KOTOBA_NEO4J_BEHAVIOURS"
+        ),
+    ] = "",
     oidc_file: Annotated[
         Path | None, typer.Option(help="File with single sign-on settings. Needs KOTOBA_AUTH.")
     ] = None,
@@ -186,6 +192,7 @@ def _dev(
         "export_dir": export_dir or "",
         "backup_targets": backup_targets,
         "isolation": isolation,
+        "neo4j_behaviours": neo4j_behaviours,
     }
     if query_log_dir is not None:
         settings["query_log_dir"] = query_log_dir.absolute()

@@ -46,7 +46,7 @@ def dev(
 ) -> None:
     """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
 
-    ``settings`` are those of ``LOAD CSV``, exports, backups, isolation, plugins and the query log.
+    ``settings`` go to every server.
     """
     if oidc_file is not None:
         _check_sign_on(oidc_file, is_new=data_dir is None or not any(data_dir.glob("*")))
