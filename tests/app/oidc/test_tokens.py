@@ -123,7 +123,9 @@ async def test_known_keys_outlast_an_outage_by_an_hour(provider):
         await asyncio.sleep(3_600)
         await verify(sign_on, provider.token())
         assert "status 503" in sign_on.problems()["corp"]
+        assert not sign_on.providers[0].refuses_all_tokens
         await asyncio.sleep(20)
+        assert sign_on.providers[0].refuses_all_tokens
         with pytest.raises(Unavailable):
             await verify(sign_on, provider.token())
         provider.documents = documents
