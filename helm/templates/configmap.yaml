@@ -9,6 +9,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "kotoba.name" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep # it describes the volumes, which stay too

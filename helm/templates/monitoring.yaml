@@ -4,6 +4,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ include "kotoba.name" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ toJson $labels }}
 spec:
   selector:
@@ -27,6 +28,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "kotoba.name" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ toJson $labels }}
 spec: {{- required "alerts.yml must link to monitoring/alerts.yml" (.Files.Get "alerts.yml" | fromYaml).groups | dict "groups" | toYaml | nindent 2 }}
 {{- end }}

@@ -6,6 +6,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "kotoba.name" . }}-scale-down
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback

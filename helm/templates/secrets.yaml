@@ -6,6 +6,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
@@ -34,6 +35,7 @@ kind: Secret
 type: kubernetes.io/tls
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kotoba.name" . }}-servers
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -15,6 +16,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kotoba.name" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:

@@ -3,6 +3,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "kotoba.name" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     kotoba/storage: {{ toJson .Values.storage | quote }} # for checks.yaml

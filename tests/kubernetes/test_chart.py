@@ -210,3 +210,10 @@ def test_a_load_balancer_gets_session_affinity_only_on_request(namespace):
         (f"{balanced} --set service.sessionAffinity=ClientIP", "ClientIP"),
     ):
         assert f"sessionAffinity: {affinity}" in namespace.do(f"{TEMPLATE} {OWN_SECRETS} {options}")
+
+
+def test_every_rendered_object_names_its_namespace(namespace):
+    optional = "--set monitoring.enabled=true,monitoring.keySecret=key"
+    text = namespace.do(f"{TEMPLATE} {optional} --namespace 2030 --dry-run=server")
+    objects = filter(None, yaml.safe_load_all(text))
+    assert {document["metadata"].get("namespace") for document in objects} == {"2030"}
