@@ -129,9 +129,9 @@ spec:
             - name: KOTOBA_{{ snakecase . | upper }}
               valueFrom: {configMapKeyRef: {name: {{ include "kotoba.name" $ }}, key: {{ . }}}}
             {{- end }}
-            - name: PASSWORD
+            - name: KOTOBA_AUTH_PASSWORD # the prefix withholds it from plugins
               valueFrom: {secretKeyRef: {name: {{ include "kotoba.authSecret" . }}, key: password}}
-            - {name: KOTOBA_AUTH, value: "neo4j/$(PASSWORD)"}
+            - {name: KOTOBA_AUTH, value: "neo4j/$(KOTOBA_AUTH_PASSWORD)"}
             - {name: KOTOBA_ADMIN_KEY_FILE, value: /auth/admin-key}
             {{- if .Values.oidc }}
             - {name: KOTOBA_OIDC_FILE, value: /oidc/oidc.conf}

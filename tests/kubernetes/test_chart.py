@@ -83,7 +83,7 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
     assert variables["KOTOBA_OIDC_FILE"] == "/oidc/oidc.conf"
     assert pod["metadata"]["annotations"] == {"a": "b", "kotoba/oidc": values["oidc"]}
     settings = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
-    assert variables.keys() - settings == {"PASSWORD", "KOTOBA_URL", "KOTOBA_KEY_FILE"}
+    assert variables.keys() - settings == {"KOTOBA_AUTH_PASSWORD", "KOTOBA_URL", "KOTOBA_KEY_FILE"}
 
 
 @pytest.mark.parametrize("limit", ["1Gi", "16G"])
