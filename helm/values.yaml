@@ -80,3 +80,10 @@ topologySpreadConstraints: [] # default: over hosts and zones
 # Such as a shared folder for KOTOBA_IMPORT_DIR or KOTOBA_BACKUP_TARGETS.
 extraVolumes: []
 extraVolumeMounts: []
+
+# The job that runs before a scale-down or a rollback. It does not inherit these four from the servers.
+scaleDown:
+  resources: {} # default: requests of 100m and 128Mi, and a limit of 256Mi
+  serviceAccountName: ""
+  podLabels: {}
+  podAnnotations: {}

@@ -1,6 +1,18 @@
 {{- $urls := list }}
 {{- range until (min .Values.replicas 3 | int) }}
   {{- $urls = append $urls (printf "https://%s-%d.%s:8080" (include "kotoba.name" $) . (include "kotoba.domain" $)) }}
+{{- end }}
+{{- $job := .Values.scaleDown | default dict }}
+{{- /*
+An upgrade that is known to keep every pod needs no job, except to replace one that may still be removing servers.
+A rollback always does, since it may start from any revision.
+*/}}
+{{- $events := "pre-upgrade,pre-rollback" }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace (include "kotoba.name" .)).data }}
+  {{- $earlier := lookup "batch/v1" "Job" $.Release.Namespace (print (include "kotoba.name" $) "-scale-down") }}
+  {{- if and (ge (int $.Values.replicas) (int .replicas)) (not $earlier) }}
+    {{- $events = "pre-rollback" }}
+  {{- end }}
 {{- end -}}
 apiVersion: batch/v1
 kind: Job
@@ -9,13 +21,19 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: {{ $events }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
   template: # without the servers' labels, so that no Service selects it
+    metadata:
+      labels: {{ $job.podLabels | default dict | toJson }}
+      annotations: {{ $job.podAnnotations | default dict | toJson }}
     spec:
       {{- include "kotoba.pod" . | nindent 6 }}
+      {{- with $job.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       restartPolicy: Never
       # Optional, because Argo CD runs this job before the first installation too.
       volumes:
@@ -34,8 +52,12 @@ spec:
           {{- include "kotoba.container" . | nindent 10 }}
           command: [sh, -euc, {{ .Files.Get "scale-down.sh" | toJson }}]
           resources:
+            {{- with $job.resources }}
+            {{- toYaml . | nindent 12 }}
+            {{- else }}
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 256Mi}
+            {{- end }}
           volumeMounts:
             - {name: auth, mountPath: /auth, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}

@@ -217,3 +217,36 @@ def test_every_rendered_object_names_its_namespace(namespace):
     text = namespace.do(f"{TEMPLATE} {optional} --namespace 2030 --dry-run=server")
     objects = filter(None, yaml.safe_load_all(text))
     assert {document["metadata"].get("namespace") for document in objects} == {"2030"}
+
+
+def test_the_job_runs_unless_the_change_is_known_to_keep_every_pod(namespace):
+    install(namespace, "--set replicas=4", pods=4)
+    for options, events in {
+        "--set replicas=5 --dry-run=server": "pre-rollback",
+        "--set replicas=4 --dry-run=server": "pre-rollback",
+        "--set replicas=3 --dry-run=server": "pre-upgrade,pre-rollback",
+        "--set replicas=4": "pre-upgrade,pre-rollback",
+    }.items():
+        job = rendered(namespace, options)["Job"]
+        assert job["metadata"]["annotations"]["helm.sh/hook"] == events, options
+
+    namespace.do("helm get hooks graph | kubectl create -f -")  # as after a timeout
+    job = rendered(namespace, "--set replicas=4 --dry-run=server")["Job"]
+    assert "pre-upgrade" in job["metadata"]["annotations"]["helm.sh/hook"]
+
+
+def test_the_job_has_values_of_its_own(namespace):
+    values = {
+        "resources": {"limits": {"cpu": "1"}},
+        "serviceAccountName": "jobs",
+        "podLabels": {"team": "data"},
+        "podAnnotations": {"linkerd.io/inject": "disabled"},
+    }
+    options = f"--set podLabels.mesh=on --set-json 'scaleDown={json.dumps(values)}'"
+    pod = rendered(namespace, options)["Job"]["spec"]["template"]
+    assert values == {
+        "resources": pod["spec"]["containers"][0]["resources"],
+        "serviceAccountName": pod["spec"]["serviceAccountName"],
+        "podLabels": pod["metadata"]["labels"],
+        "podAnnotations": pod["metadata"]["annotations"],
+    }
