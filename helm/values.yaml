@@ -44,13 +44,37 @@ tls:
   serial: 1
 
 service:
-  type: ClusterIP
+  type: ClusterIP # or LoadBalancer or NodePort
   # ClientIP keeps a client on one pod, as transactions of /v1/cypher need. None spreads its
   # connections. The default is ClientIP, but None for a LoadBalancer, which may refuse it.
   sessionAffinity: ""
   annotations: {}
   # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
   externalHost: ""
+  # Further DNS names that clients dial. They are added to the certificate too.
+  extraHosts: []
+  loadBalancerSourceRanges: [] # default: every address
+  nodePorts: {} # such as {bolt: 30687, https: 30443}; default: assigned by Kubernetes
+
+# Admits only the servers to the peers' port, and only `clients` to HTTPS and Bolt.
+networkPolicy:
+  enabled: false
+  clients: [] # the `from` of an ingress rule; default: everybody
+
+# That of the StatefulSet. With {rollingUpdate: {partition: 1}}, the first pod is not updated.
+updateStrategy: {}
+
+# Limits evictions, as when a host is drained.
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: "" # or AlwaysAllow
+
+# Each takes initialDelaySeconds, periodSeconds, timeoutSeconds and failureThreshold.
+probes:
+  startup: {} # default: every 2 s, for six hours
+  liveness: {} # default: every 10 s; six failures restart the server
+  readiness: {} # default: every 2 s; three failures take the pod out of the Service
 
 # Further settings of docs/configuration.md, such as KOTOBA_BACKUP_TARGETS or KOTOBA_QUERY_LOG_DIR.
 # The schema refuses those that the chart sets.
@@ -80,6 +104,10 @@ topologySpreadConstraints: [] # default: over hosts and zones
 # Such as a shared folder for KOTOBA_IMPORT_DIR or KOTOBA_BACKUP_TARGETS.
 extraVolumes: []
 extraVolumeMounts: []
+# Sidecars, such as a log shipper. The servers' volume is called `data`.
+extraContainers: []
+# The size of a writable /tmp, such as 1Gi. It is an emptyDir, so `kubectl drain` then needs --delete-emptydir-data.
+tmpSize: ""
 
 # The job that runs before a scale-down or a rollback. It does not inherit these four from the servers.
 scaleDown:

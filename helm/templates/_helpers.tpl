@@ -31,7 +31,7 @@ app.kubernetes.io/instance: {{ include "kotoba.name" . | quote }}
 {{- define "kotoba.hosts" -}}
 {{- $service := printf "%s.%s" (include "kotoba.name" .) .Release.Namespace }}
 {{- $inside := list (include "kotoba.name" .) $service (print $service ".svc") (print $service ".svc.cluster.local") }}
-{{- concat $inside (list "localhost" .Values.service.externalHost) | compact | join "," }}
+{{- concat $inside (list "localhost" .Values.service.externalHost) (.Values.service.extraHosts | default list) | compact | join "," }}
 {{- end }}
 
 {{- define "kotoba.authSecret" -}}

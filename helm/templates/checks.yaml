@@ -6,6 +6,13 @@
   {{- fail (printf "the name %s must have at most 40 letters, digits and hyphens, and start with a letter: rename the release, or set fullnameOverride" $name) }}
 {{- end }}
 
+{{- with .Values.podDisruptionBudget }}
+  {{- $spare := div (sub (min $.Values.replicas $.Values.replicationFactor) 1) 2 | max 1 }}
+  {{- if gt (int .maxUnavailable) $spare }}
+    {{- fail (printf "evictions could stop a majority of a partition's replicas: set podDisruptionBudget.maxUnavailable to at most %d" $spare) }}
+  {{- end }}
+{{- end }}
+
 {{- /* With a connection to the cluster, even an empty list has fields. */}}
 {{- $claims := lookup "v1" "PersistentVolumeClaim" $namespace "" }}
 {{- if and (not $claims) (not (and .Values.auth.existingSecret .Values.tls.existingSecret)) }}

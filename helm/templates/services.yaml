@@ -21,8 +21,11 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
-  sessionAffinity: {{ .Values.service.sessionAffinity | default (eq .Values.service.type "ClusterIP" | ternary "ClientIP" "None") }}
+  sessionAffinity: {{ .Values.service.sessionAffinity | default (eq .Values.service.type "LoadBalancer" | ternary "None" "ClientIP") }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {{- include "kotoba.selector" . | nindent 4 }}
   ports:
-    - {name: https, port: 8080}
-    - {name: bolt, port: 7687}
+    - {name: https, port: 8080{{ with (.Values.service.nodePorts).https }}, nodePort: {{ . }}{{ end }}}
+    - {name: bolt, port: 7687{{ with (.Values.service.nodePorts).bolt }}, nodePort: {{ . }}{{ end }}}

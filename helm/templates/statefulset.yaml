@@ -1,4 +1,6 @@
-{{- $domain := include "kotoba.domain" . -}}
+{{- $domain := include "kotoba.domain" . }}
+{{- /* With --reuse-values, Helm omits the defaults that values.yaml has gained since the installation. */}}
+{{- $probes := .Values.probes | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,6 +14,9 @@ spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "kotoba.name" . }}-servers
   podManagementPolicy: Parallel # no server is ready before the others have started
+  {{- with .Values.updateStrategy }}
+  updateStrategy: {{ toJson . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "kotoba.selector" . | nindent 6 }}
   volumeClaimTemplates:
@@ -73,6 +78,9 @@ spec:
           downwardAPI:
             items: [{path: oidc.conf, fieldRef: {fieldPath: "metadata.annotations['kotoba/oidc']"}}]
         {{- end }}
+        {{- with .Values.tmpSize }}
+        - {name: tmp, emptyDir: {sizeLimit: {{ . }}}}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -91,6 +99,9 @@ spec:
             {{- if .Values.oidc }}
             - {name: oidc, mountPath: /oidc, readOnly: true}
             {{- end }}
+            {{- if .Values.tmpSize }}
+            - {name: tmp, mountPath: /tmp}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -99,17 +110,13 @@ spec:
           {{- else }}
           startupProbe: # the conversion of an old data folder may take hours
             httpGet: {scheme: HTTPS, port: https, path: /livez}
-            periodSeconds: 2
-            timeoutSeconds: 5
-            failureThreshold: 10800
+            {{- merge dict ($probes.startup | default dict) (dict "periodSeconds" 2 "timeoutSeconds" 5 "failureThreshold" 10800) | toYaml | nindent 12 }}
           livenessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /livez}
-            timeoutSeconds: 10
-            failureThreshold: 6
+            {{- merge dict ($probes.liveness | default dict) (dict "timeoutSeconds" 10 "failureThreshold" 6) | toYaml | nindent 12 }}
           readinessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /readyz/caught-up}
-            periodSeconds: 2
-            timeoutSeconds: 5
+            {{- merge dict ($probes.readiness | default dict) (dict "periodSeconds" 2 "timeoutSeconds" 5) | toYaml | nindent 12 }}
           {{- end }}
           lifecycle:
             preStop: # serves until the Service has stopped sending connections
@@ -157,3 +164,6 @@ spec:
             {{- range $name, $value := .Values.env }}
             - {name: {{ quote $name }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}}
             {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}

@@ -180,6 +180,9 @@ def test_harmful_changes_are_refused(namespace):
         "replicas=4,maintenance=true": "end it, then scale down",
         "fullnameOverride=other": "set fullnameOverride=graph",
         "nameOverride=other": "set fullnameOverride=graph",
+        "podDisruptionBudget.maxUnavailable=2": "maxUnavailable to at most 1",
+        "updateStrategy.rollingUpdate.maxUnavailable=2": "'maxUnavailable' not allowed",
+        "service.extraHosts={graph.example:7687}": "/service/extraHosts",
         "replicas=0": "/replicas",
         "replica=3": "'replica' not allowed",
         "partitionCount=6": "partitionCount is fixed at 64",
@@ -213,7 +216,7 @@ def test_a_load_balancer_gets_session_affinity_only_on_request(namespace):
 
 
 def test_every_rendered_object_names_its_namespace(namespace):
-    optional = "--set monitoring.enabled=true,monitoring.keySecret=key"
+    optional = "--set monitoring.enabled=true,monitoring.keySecret=key,networkPolicy.enabled=true"
     text = namespace.do(f"{TEMPLATE} {optional} --namespace 2030 --dry-run=server")
     objects = filter(None, yaml.safe_load_all(text))
     assert {document["metadata"].get("namespace") for document in objects} == {"2030"}
@@ -250,3 +253,55 @@ def test_the_job_has_values_of_its_own(namespace):
         "podLabels": pod["metadata"]["labels"],
         "podAnnotations": pod["metadata"]["annotations"],
     }
+
+
+def spec_of(namespace, kind):
+    return json.loads(namespace.do(f"kubectl get {kind} graph --output json"))["spec"]
+
+
+def test_a_running_release_is_exposed_and_restricted(namespace):
+    install(namespace)
+    namespace.do(f"{UPGRADE} --set service.type=NodePort,service.nodePorts.bolt=30687")
+    assert spec_of(namespace, "service")["ports"][1]["nodePort"] == 30687
+
+    ranges = "service.loadBalancerSourceRanges={192.0.2.0/24}"
+    namespace.do(f"{UPGRADE} --set service.type=LoadBalancer --set {ranges}")
+    assert spec_of(namespace, "service")["loadBalancerSourceRanges"] == ["192.0.2.0/24"]
+
+    namespace.do(f"{UPGRADE} --set 'service.extraHosts={{a.example,b.example}}'")
+    certificate = x509.load_pem_x509_certificate(secrets_of(namespace)["tls.crt"])
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert names.get_values_for_type(x509.DNSName)[-2:] == ["a.example", "b.example"]
+
+    shop = "networkPolicy.clients[0].podSelector.matchLabels.app=shop"
+    namespace.do(f"{UPGRADE} --set 'networkPolicy.enabled=true,{shop}'")
+    servers, _, clients = spec_of(namespace, "networkpolicy")["ingress"]
+    assert servers == {"from": [{"podSelector": spec_of(namespace, "statefulset")["selector"]}]}
+    assert clients["from"] == [{"podSelector": {"matchLabels": {"app": "shop"}}}]
+    assert [port["port"] for port in clients["ports"]] == [8080, 7687]
+
+
+def test_the_update_strategy_and_the_budget_of_a_running_release_change(namespace):
+    install(namespace)
+    rolling = spec_of(namespace, "statefulset")["updateStrategy"]
+    for given, expected in (
+        ("type=OnDelete", {"type": "OnDelete"}),
+        ("rollingUpdate.partition=1", rolling | {"rollingUpdate": {"partition": 1}}),
+        ("type=OnDelete", {"type": "OnDelete"}),
+    ):
+        namespace.do(f"helm upgrade graph ./helm {IMAGE} --set updateStrategy.{given}")
+        assert spec_of(namespace, "statefulset")["updateStrategy"] == expected
+    namespace.do(f"{UPGRADE} --set podDisruptionBudget.maxUnavailable=0")
+    assert spec_of(namespace, "pdb")["maxUnavailable"] == 0
+    namespace.do(f"{UPGRADE} --set podDisruptionBudget.enabled=false")
+    assert "NotFound" in namespace.refusal("kubectl get pdb graph")
+
+
+def test_a_pod_takes_probe_timings_a_sidecar_and_a_temporary_folder(namespace):
+    options = "--set 'probes.liveness.failureThreshold=30,extraContainers[0].name=logs,tmpSize=1Gi'"
+    pod = rendered(namespace, options)["StatefulSet"]["spec"]["template"]["spec"]
+    server, sidecar = pod["containers"]
+    assert {"failureThreshold": 30, "timeoutSeconds": 10}.items() < server["livenessProbe"].items()
+    assert sidecar == {"name": "logs"}
+    assert {"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}} in pod["volumes"]
+    assert {"name": "tmp", "mountPath": "/tmp"} in server["volumeMounts"]
