@@ -42,14 +42,19 @@ tls:
   existingSecret: ""
   # Raise this to renew the generated certificate.
   serial: 1
+  # A Secret with tls.crt and tls.key, as from a public authority, for the clients that dial one of its names.
+  clientSecret: ""
 
 service:
   type: ClusterIP # or LoadBalancer or NodePort
+  # Where drivers are routed. `dialled`, which is advised: to the address in their URL.
+  # `servers`: to externalHost, or else to the pods.
+  routing: servers
   # ClientIP keeps a client on one pod, as transactions of /v1/cypher need. None spreads its
   # connections. The default is ClientIP, but None for a LoadBalancer, which may refuse it.
   sessionAffinity: ""
   annotations: {}
-  # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
+  # The DNS name of a load balancer. It is added to the certificate.
   externalHost: ""
   # Further DNS names that clients dial. They are added to the certificate too.
   extraHosts: []

@@ -13,7 +13,8 @@ spec:
     - port: https
       scheme: https
       tlsConfig:
-        serverName: {{ include "kotoba.name" . }}.{{ .Release.Namespace }}.svc
+        # Every pod answers to this name, and never with the clients' certificate.
+        serverName: {{ include "kotoba.name" . }}-0.{{ include "kotoba.domain" . }}
         ca:
           secret: {name: {{ include "kotoba.tlsSecret" . }}, key: ca.crt}
       authorization:

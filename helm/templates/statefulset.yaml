@@ -73,6 +73,12 @@ spec:
               - {key: ca.crt, path: ca.crt}
               - {key: tls.crt, path: tls.crt}
               - {key: tls.key, path: tls.key}
+        {{- with .Values.tls.clientSecret }}
+        - name: client-tls
+          secret:
+            secretName: {{ quote . }}
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
         {{- if .Values.oidc }}
         - name: oidc
           downwardAPI:
@@ -96,6 +102,9 @@ spec:
             - {name: data, mountPath: /data}
             - {name: auth, mountPath: /auth, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- if .Values.tls.clientSecret }}
+            - {name: client-tls, mountPath: /client-tls, readOnly: true}
+            {{- end }}
             {{- if .Values.oidc }}
             - {name: oidc, mountPath: /oidc, readOnly: true}
             {{- end }}
@@ -152,12 +161,17 @@ spec:
             {{- with .Values.service.externalHost }}
             - {name: KOTOBA_BOLT_ADVERTISE, value: "{{ . }}:7687"}
             {{- end }}
+            - {name: KOTOBA_BOLT_ROUTING, value: {{ .Values.service.routing | default "servers" }}}
             - {name: KOTOBA_ALLOWED_HOSTS, value: {{ include "kotoba.hosts" . | quote }}}
             - {name: KOTOBA_FORWARD, value: "true"}
             - {name: KOTOBA_TLS_CA, value: /tls/ca.crt}
             - {name: KOTOBA_TLS_CERT, value: /tls/tls.crt}
             - {name: KOTOBA_TLS_KEY, value: /tls/tls.key}
             - {name: KOTOBA_TLS_SHARED_NAME, value: "*.{{ $domain }}"}
+            {{- if .Values.tls.clientSecret }}
+            - {name: KOTOBA_CLIENT_TLS_CERT, value: /client-tls/tls.crt}
+            - {name: KOTOBA_CLIENT_TLS_KEY, value: /client-tls/tls.key}
+            {{- end }}
             # For `kubectl exec POD -- kotoba`.
             - {name: KOTOBA_URL, value: "https://$(KOTOBA_ADVERTISE)"}
             - {name: KOTOBA_KEY_FILE, value: /auth/admin-key}

@@ -43,6 +43,7 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
         "storage": {"size": "1024Gi", "className": "ssd"},
         "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "externalHost": "g.example"},
         "env": {"KOTOBA_HISTORY_RETENTION_MS": 604_800_000, "KOTOBA_LOG_FORMAT": "json"},
+        "tls": {"clientSecret": "public"},
         "envSecret": "bucket",
         "oidc": "# A comment\ndbms.security.oidc.corp.audience=\\\n  graph\n",
         "serviceAccountName": "default",
