@@ -66,6 +66,9 @@ networkPolicy:
   enabled: false
   clients: [] # the `from` of an ingress rule; default: everybody
 
+# How long a stopping pod keeps serving while the others have no majority without it. It should exceed a restart.
+stopWaitSeconds: 180
+
 # That of the StatefulSet. With {rollingUpdate: {partition: 1}}, the first pod is not updated.
 updateStrategy: {}
 

@@ -29,9 +29,9 @@ class CommitMissing(RuntimeError):
     """The machine lacks git, or the clone lacks the commit."""
 
 
-def extract(commit, folder):
-    """Write the server's source at ``commit`` into ``folder``, and return that."""
-    command = ["git", "archive", commit, "app", "cluster_core", "clients/python/kotoba_client"]
+def extract(commit, folder, paths=("app", "cluster_core", "clients/python/kotoba_client")):
+    """Write the server's source, or ``paths``, at ``commit`` into ``folder``, and return that."""
+    command = ["git", "archive", commit, *paths]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:

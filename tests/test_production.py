@@ -51,7 +51,7 @@ def test_the_systemd_unit_uses_only_valid_settings() -> None:
         ("systemd/kotoba.service", "TimeoutStopSec=", 0),
         ("compose.yaml", "stop_grace_period: ", 0),
         ("docs/operate/docker.md", "--stop-timeout ", 0),
-        ("helm/templates/statefulset.yaml", "terminationGracePeriodSeconds: ", 5),
+        ("helm/templates/statefulset.yaml", "terminationGracePeriodSeconds: {{ add ", 5),
     ],
 )
 def test_no_recipe_kills_a_draining_server(file: str, setting: str, pre_stop_s: int) -> None:

@@ -1,5 +1,6 @@
 {{- $domain := include "kotoba.domain" . }}
 {{- /* With --reuse-values, Helm omits the defaults that values.yaml has gained since the installation. */}}
+{{- $stopWait := hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 180 }}
 {{- $probes := .Values.probes | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -44,7 +45,7 @@ spec:
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      terminationGracePeriodSeconds: 60 # for preStop, and for the requests in flight
+      terminationGracePeriodSeconds: {{ add 60 $stopWait }} # a minute for preStop, and for the requests in flight
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
@@ -122,6 +123,7 @@ spec:
             {{- merge dict ($probes.startup | default dict) (dict "periodSeconds" 2 "timeoutSeconds" 5 "failureThreshold" 10800) | toYaml | nindent 12 }}
           livenessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /livez}
+            terminationGracePeriodSeconds: 60 # a server that hangs is of no use to the others
             {{- merge dict ($probes.liveness | default dict) (dict "timeoutSeconds" 10 "failureThreshold" 6) | toYaml | nindent 12 }}
           readinessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /readyz/caught-up}
@@ -164,6 +166,7 @@ spec:
             - {name: KOTOBA_BOLT_ROUTING, value: {{ .Values.service.routing | default "servers" }}}
             - {name: KOTOBA_ALLOWED_HOSTS, value: {{ include "kotoba.hosts" . | quote }}}
             - {name: KOTOBA_FORWARD, value: "true"}
+            - {name: KOTOBA_STOP_WAIT_MS, value: {{ mul 1000 $stopWait | quote }}}
             - {name: KOTOBA_TLS_CA, value: /tls/ca.crt}
             - {name: KOTOBA_TLS_CERT, value: /tls/tls.crt}
             - {name: KOTOBA_TLS_KEY, value: /tls/tls.key}

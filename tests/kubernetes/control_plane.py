@@ -20,13 +20,12 @@ import httpx
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
-from tests.documents import ROOT
+from tests.kubernetes.shell import Shell
 from tests.prerequisites import require
 from tests.waiting import eventually
 
 __all__ = ["WITHIN_S", "ControlPlane", "Namespace", "control_plane"]
 
-CHART: Final = ROOT / "helm"
 WITHIN_S: Final = 180.0
 CONTROLLERS: Final = "statefulset,job,disruption,serviceaccount,garbagecollector,pvc-protection"
 
@@ -70,27 +69,19 @@ class ControlPlane:
         return path
 
 
-class Namespace:
+class Namespace(Shell):
     """A namespace that enforces the restricted Pod Security profile, and a shell to work in it."""
 
     def __init__(self, plane: ControlPlane, name: str, folder: Path) -> None:
+        super().__init__(folder, plane.kubeconfig(name), WITHIN_S)
         self.plane = plane
         self.name = name
-        self.folder = folder
         self.path = f"/api/v1/namespaces/{name}"
-        self.functions = ""
-        """Shell functions that every command can use."""
         labels = {
             f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")
         }
         plane.create("/api/v1/namespaces", name, metadata={"labels": labels})
         eventually(lambda: self.find("serviceaccounts/default"), WITHIN_S, "a service account")
-        (folder / "helm").symlink_to(CHART)
-        self._environment = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(folder),
-            "KUBECONFIG": str(plane.kubeconfig(name)),
-        }
 
     def find(self, what: str) -> Any:
         """Return an object or a list of the core API, or None if it does not exist."""
@@ -104,30 +95,6 @@ class Namespace:
     def uids(self, kind: str) -> dict[str, str]:
         found = (item["metadata"] for item in self.find(kind)["items"])
         return {metadata["name"]: metadata["uid"] for metadata in found}
-
-    def do(self, command: str) -> str:
-        """Run a shell command that must succeed, and return its output."""
-        ended = self._run(command)
-        assert ended.returncode == 0, f"{command}\n{ended.stdout}{ended.stderr}"
-        return ended.stdout
-
-    def refusal(self, command: str) -> str:
-        """Run a shell command that must fail, and return its error."""
-        ended = self._run(command)
-        assert ended.returncode != 0, command
-        return ended.stderr
-
-    def _run(self, command: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            ["bash", "-c", f"{self.functions}\n{command}"],
-            cwd=self.folder,
-            env=self._environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=WITHIN_S,
-            check=False,
-        )
 
 
 @contextmanager

@@ -306,3 +306,26 @@ def test_a_pod_takes_probe_timings_a_sidecar_and_a_temporary_folder(namespace):
     assert sidecar == {"name": "logs"}
     assert {"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}} in pod["volumes"]
     assert {"name": "tmp", "mountPath": "/tmp"} in server["volumeMounts"]
+
+
+@pytest.mark.parametrize("wait_s", [0, 3600])
+def test_the_grace_period_outlasts_the_wait_of_a_stopping_pod(namespace, wait_s):
+    objects = rendered(namespace, f"--set-json stopWaitSeconds={wait_s}")
+    pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+    (server,) = pod["containers"]
+    assert {"name": "KOTOBA_STOP_WAIT_MS", "value": str(wait_s * 1000)} in server["env"]
+    assert pod["terminationGracePeriodSeconds"] == wait_s + 60
+
+
+@pytest.mark.parametrize("options", ["", "--set service.type=LoadBalancer,service.externalHost=g"])
+def test_the_values_of_the_previous_chart_keep_what_clients_rely_on(namespace, options):
+    namespace.do(f"helm install graph {namespace.previous_chart()} {IMAGE} {options}")
+    before = secrets_of(namespace), spec_of(namespace, "service"), spec_of(namespace, "pdb")
+    namespace.do("helm upgrade graph ./helm --reuse-values")
+    after = secrets_of(namespace), spec_of(namespace, "service"), spec_of(namespace, "pdb")
+    assert after == before
+
+    # The templates have the same defaults as values.yaml, which that upgrade has not read.
+    manifest = namespace.do("helm get manifest graph")
+    namespace.do(UPGRADE)
+    assert namespace.do("helm get manifest graph") == manifest

@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 DOCUMENT = ROOT / "docs/operate/kubernetes.md"
 EXTERNAL = "graph.example.com"
-SMALL = "--set partitionCount=6 --set env.KOTOBA_DISK_RESERVE_BYTES=0"
+SMALL = "--set partitionCount=6 --set env.KOTOBA_DISK_RESERVE_BYTES=0 --set stopWaitSeconds=20"
 WRITES = 10
 """Acknowledgements to wait for after each step."""
 
