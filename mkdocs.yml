@@ -51,6 +51,8 @@ nav:
       - operate/deployment.md
       - operate/docker.md
       - operate/kubernetes.md
+      - operate/kubernetes-clients.md
+      - operate/kubernetes-data.md
       - operate/cluster.md
       - operate/upgrades.md
       - operate/older-releases.md

@@ -114,7 +114,8 @@ extraVolumes: []
 extraVolumeMounts: []
 # Sidecars, such as a log shipper. The servers' volume is called `data`.
 extraContainers: []
-# The size of a writable /tmp, such as 1Gi. It is an emptyDir, so `kubectl drain` then needs --delete-emptydir-data.
+# The size of a writable /tmp, such as 1Gi, which the libraries of plugins may need.
+# It is an emptyDir, so `kubectl drain` then needs --delete-emptydir-data.
 tmpSize: ""
 
 # The job that runs before a scale-down or a rollback. It does not inherit these four from the servers.

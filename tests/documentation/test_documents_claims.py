@@ -59,6 +59,7 @@ _SYSTEMD: Final = "installed/test_systemd.py"
 _CONTAINERS: Final = "installed/test_containers.py"
 _ROUND_TRIP: Final = "app/cli/test_neo4j_round_trip.py"
 _BOLT_IMPORT: Final = "app/cli/test_bolt_import.py"
+_PODS: Final = "installed/test_pods.py"
 _HTTP: Final = "documentation/test_http_api_document.py"
 _USAGE: Final = "documentation/test_usage_documents.py"
 _CLUSTER: Final = "documentation/test_cluster_documents.py"
@@ -97,7 +98,11 @@ CLAIMS: Final = (
     Claim("docs/operate/deployment.md", _SYSTEMD, count=13),
     Claim("docs/operate/disaster-recovery.md", "process/test_recover.py", count=10),
     Claim("docs/operate/docker.md", _CONTAINERS, count=17),
+    Claim("docs/operate/kubernetes.md", _PODS, under="Log queries", count=1),
     Claim("docs/operate/kubernetes.md", "kubernetes/test_operations.py"),
+    Claim("docs/operate/kubernetes-clients.md", _PODS, under="Use a public certificate"),
+    Claim("docs/operate/kubernetes-clients.md", "kubernetes/test_operations.py", count=1),
+    Claim("docs/operate/kubernetes-data.md", _PODS, count=8),
     Claim("docs/operate/monitoring.md", _SYSTEMD, begin=("timedatectl ",), count=1),
     Claim("docs/operate/monitoring.md", "documentation/test_alerts_document.py", count=10),
     Claim("docs/operate/restore.md", "documentation/test_restore_document.py", language="console"),

@@ -1,4 +1,4 @@
-"""Runs every command of docs/operate/kubernetes.md under the load of a Neo4j driver.
+"""Runs the commands of docs/operate/kubernetes.md under the load of a Neo4j driver.
 
 Helm, kubectl, the API server and the controllers are real. The pods are processes (``kubelet.py``).
 """
@@ -32,6 +32,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 DOCUMENT = ROOT / "docs/operate/kubernetes.md"
+CLIENTS = ROOT / "docs/operate/kubernetes-clients.md"
 EXTERNAL = "graph.example.com"
 SMALL = "--set partitionCount=6 --set env.KOTOBA_DISK_RESERVE_BYTES=0 --set stopWaitSeconds=20"
 WRITES = 10
@@ -282,7 +283,7 @@ def test_no_acknowledged_write_is_lost_in_any_operation(release):
         provisioner="test",
         allowVolumeExpansion=True,
     )
-    install(release, "--set storage.className=expandable")
+    install(release, "--set storage.className=expandable,service.routing=servers")
     with ExitStack() as stack, release.load():
         release.check(3)
         renew_the_certificate(release)
@@ -299,7 +300,7 @@ def test_no_acknowledged_write_is_lost_in_any_operation(release):
         release.check(3)
         scrape(release)
         enlarge_the_volumes(release)
-        release.follow("Connect from outside")
+        release.do(*typed_in(CLIENTS, under="Connect from outside"))
         release.check(3)
     release.is_outside = True
     release.check_data(EXTERNAL)
@@ -314,7 +315,8 @@ def test_no_acknowledged_write_is_lost_in_any_operation(release):
     release.do(delete)
     for kind in ("persistentvolumeclaims", "configmaps"):
         assert not release.namespace.uids(kind)
-    assert release.untyped == set(typed_in(DOCUMENT, under="Disaster recovery"))
+    elsewhere = (typed_in(DOCUMENT, under=name) for name in ("Disaster recovery", "Log queries"))
+    assert release.untyped == set().union(*elsewhere)
 
 
 def delete_pods(release, *names):
