@@ -45,7 +45,7 @@ BASE ?= HEAD
 REGRESSION_SEEDS ?= --regressions
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python test-unpinned explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-kubernetes test-newest-python test-unpinned explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -60,6 +60,7 @@ help:
 	@echo "  make test-full        the tests that are not in the CI gate"
 	@echo "  make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker RESUME=1"
 	@echo "  make test-install     try the installation instructions; test-containers tries those for Docker"
+	@echo "  make test-kubernetes  try the Helm chart in pods, on the cluster that KOTOBA_TEST_KUBE_CONTEXT names"
 	@echo "  make test-unpinned    the quick tests on Python 3.14, with the newest allowed version of each package"
 	@echo "Search for faults"
 	@echo "  make explore          the randomized tests, with fresh seeds"
@@ -150,7 +151,7 @@ test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
-	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-newest-python test-unpinned)
+	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-kubernetes test-newest-python test-unpinned)
 
 all-virtual-time:
 	@nice -n 19 $(MAKE) -j 1 $(addprefix stage-,sim-ci tck-all full-virtual-time)
@@ -181,6 +182,9 @@ test-install: $(READY) $(CLIENTS_READY)
 
 test-containers: $(READY)
 	$(PYTEST) -n 0 tests/installed/test_containers.py
+
+test-kubernetes: $(READY)
+	$(PYTEST) -n 0 tests/installed/test_pods.py
 
 test-newest-python: $(CLIENTS_READY) $(DASHBOARD)
 ifeq ($(shell command -v python3.14),)

@@ -30,6 +30,7 @@ PREREQUISITES: Final = {
     "logrotate": "logrotate",
     "maven": "Maven, and a JDK 21 or newer",
     "nginx": "nginx",
+    "pods": "a Kubernetes cluster for tests and two images, as in docs/internals/testing.md",
     "prometheus": "Prometheus, with promtool",
     "python3.14": "Python 3.14, as python3.14 on the PATH",
     "root": "root, with mount, unshare and ip",

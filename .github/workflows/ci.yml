@@ -70,6 +70,34 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: sudo --preserve-env=HOME make test-containers
 
+  kubernetes:
+    if: github.event_name != 'pull_request' && (github.event_name != 'push' || github.ref_type == 'tag')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      KOTOBA_TEST_KUBE_CONTEXT: kind-kotoba
+      KOTOBA_TEST_IMAGE: kotoba.test/kotoba:current
+      KOTOBA_TEST_PREVIOUS_IMAGE: kotoba.test/kotoba:previous
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # for the previous release
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - uses: helm/kind-action@v1
+        with:
+          cluster_name: kotoba
+      - run: make .venv/.ready
+      - name: Build and load both images
+        run: |
+          previous=$(.venv/bin/python -c 'from tests.previous_release import PREVIOUS; print(PREVIOUS)')
+          git worktree add --detach "$RUNNER_TEMP/previous" "$previous"
+          docker build --tag "$KOTOBA_TEST_PREVIOUS_IMAGE" "$RUNNER_TEMP/previous"
+          docker build --tag "$KOTOBA_TEST_IMAGE" .
+          kind load docker-image --name kotoba "$KOTOBA_TEST_IMAGE" "$KOTOBA_TEST_PREVIOUS_IMAGE"
+      - run: make test-kubernetes
+
   # Runs pip-audit on the pinned Python packages.
   audit:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -82,7 +110,7 @@ jobs:
   # Builds everything that a release consists of, and publishes nothing.
   release:
     if: github.ref_type == 'tag'
-    needs: [test, containers]
+    needs: [test, containers, kubernetes]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
