@@ -70,6 +70,7 @@ networkPolicy:
 stopWaitSeconds: 180
 
 # That of the StatefulSet. With {rollingUpdate: {partition: 1}}, the first pod is not updated.
+# To switch a running release to {type: OnDelete}, Helm 4 needs --server-side=false.
 updateStrategy: {}
 
 # Limits evictions, as when a host is drained.

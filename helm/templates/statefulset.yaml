@@ -16,7 +16,8 @@ spec:
   serviceName: {{ include "kotoba.name" . }}-servers
   podManagementPolicy: Parallel # no server is ready before the others have started
   {{- with .Values.updateStrategy }}
-  updateStrategy: {{ toJson . }}
+  {{- /* The null removes the partition that Kubernetes has filled in, which OnDelete forbids. */}}
+  updateStrategy: {type: {{ .type | default "RollingUpdate" }}, rollingUpdate: {{ toJson .rollingUpdate }}}
   {{- end }}
   selector:
     matchLabels: {{- include "kotoba.selector" . | nindent 6 }}

@@ -218,7 +218,7 @@ def test_a_load_balancer_gets_session_affinity_only_on_request(namespace):
 
 def test_every_rendered_object_names_its_namespace(namespace):
     optional = "--set monitoring.enabled=true,monitoring.keySecret=key,networkPolicy.enabled=true"
-    text = namespace.do(f"{TEMPLATE} {optional} --namespace 2030 --dry-run=server")
+    text = namespace.do(f"{TEMPLATE} {OWN_SECRETS} {optional} --namespace 2030")
     objects = filter(None, yaml.safe_load_all(text))
     assert {document["metadata"].get("namespace") for document in objects} == {"2030"}
 
@@ -286,9 +286,9 @@ def test_the_update_strategy_and_the_budget_of_a_running_release_change(namespac
     install(namespace)
     rolling = spec_of(namespace, "statefulset")["updateStrategy"]
     for given, expected in (
-        ("type=OnDelete", {"type": "OnDelete"}),
-        ("rollingUpdate.partition=1", rolling | {"rollingUpdate": {"partition": 1}}),
-        ("type=OnDelete", {"type": "OnDelete"}),
+        ("type=OnDelete --server-side=false", {"type": "OnDelete"}),
+        ("rollingUpdate.partition=2", rolling | {"rollingUpdate": {"partition": 2}}),
+        ("rollingUpdate.partition=0", rolling),
     ):
         namespace.do(f"helm upgrade graph ./helm {IMAGE} --set updateStrategy.{given}")
         assert spec_of(namespace, "statefulset")["updateStrategy"] == expected
