@@ -310,6 +310,7 @@ def partitions_of(node: Server, groups: Collection[GroupId]) -> PartitionsStatus
         # Moves that only improve the balance will not start, so scripts must not wait for them.
         under_way = {group for group in groups if not node.tables[group].settled}
         moving &= under_way.union(redundancy.too_few_voters)
+    moving |= node.progress.filling_here().intersection(groups)
     return PartitionsStatus(
         partition_count=len(groups),
         replication_factor=node.initial_cluster.replication_factor,

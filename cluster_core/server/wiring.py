@@ -449,8 +449,9 @@ class Subsystems(ABC):
             heard=self.peers_up,
             full=lambda: self.storage.without_room,
             silent_s=lambda node: max(self.liveness.silent_s(node), self.storage.broken_s(node)),
+            filling=lambda: self.progress.filling(),  # noqa: PLW0108 (created below)
         )
-        self.progress = Progress(
+        self.progress: Progress = Progress(
             meta,
             self.router,
             self.members,

@@ -4,6 +4,9 @@ The partition table says which partitions are moving, each one's leader knows ho
 replica is, and the meta leader (``rebalancer.py``) knows how much is left. Any server asks the meta
 leader, which asks the others.
 
+A table settles as soon as its learners are in the configuration, since no promotion waits for them.
+Such a learner, on a witness or the second of two servers, counts as moving until it has its data.
+
 The estimate is the average time of recent copies multiplied by the number left. That suffices
 because hashing makes partitions similar in size, and a few are always copied concurrently.
 """
@@ -125,7 +128,33 @@ class Progress:
         """Fetch the status from the meta leader. Raises NoLeader and OutcomeUnknown."""
         return await self._meta.ask(_STATUS, None, deadline)
 
+    def filling_here(self) -> set[GroupId]:
+        """Return the groups whose learner lacks its data, if this server is that or its leader."""
+        host, receivers = self._router.host, self._receivers()
+        led = (replica for replica in host.replicas.values() if replica.is_leader)
+        filling = {replica.group for replica in led if self._empty_learners(replica, receivers)}
+        return filling.union(host.joining if host.node_id in receivers else ())
+
+    def _receivers(self) -> set[NodeId]:
+        """The servers to which a copy can make progress."""
+        holders = self._rebalancer.holders(self._members.applied)
+        return {holder.node for holder in holders if holder.standing == "place"}
+
     # At the meta leader.
+
+    async def filling(self) -> list[MoveStatus]:
+        """Return the copies to learners that go on although their tables have settled."""
+        settled = {
+            group: (self._placements.databases.owners[group], table)
+            for group, table in sorted(self._placements.tables.items())
+            if group != META_GROUP and table.settled and table.learners
+        }
+        copies = await self._ask_leaders(list(settled))
+        return [
+            _move(owner, group, table, copies[group])
+            for group, (owner, table) in settled.items()
+            if group in copies and copies[group].targets
+        ]
 
     async def _serve_status(self, peer: NodeId, request: None) -> RebalancingStatus:
         replica, _ = self._meta.leading()
@@ -139,13 +168,14 @@ class Progress:
         if not (left or stranded or self._rebalancer.has_meta_voters(members, replica)):
             left = 1  # the last move is the meta group's
         wanted = self._rebalancer.wanted
+        moves, filling = await asyncio.gather(self._moves(), self.filling())
         now = asyncio.get_running_loop().time()
         return RebalancingStatus(
             paused=wanted.paused,
             leader_zones=list(wanted.leader_zones),
-            moving=await self._moves(),
-            replicas_left=left,
-            seconds_left=None if wanted.paused else self._pace.seconds_for(left, now),
+            moving=moves + filling,
+            replicas_left=left + sum(len(move.targets) for move in filling),
+            seconds_left=None if wanted.paused or filling else self._pace.seconds_for(left, now),
             stranded=stranded,
         )
 
@@ -185,15 +215,24 @@ class Progress:
         self._placements.refresh()
         replicas = self._router.host.replicas
         asked = [replicas[group] for group in groups if group in replicas]
-        return [self._copies(replica) for replica in asked if replica.is_leader]
+        receivers = self._receivers()
+        return [self._copies(replica, receivers) for replica in asked if replica.is_leader]
 
-    def _copies(self, replica: Replica) -> _Copies:
+    def _empty_learners(self, replica: Replica, receivers: set[NodeId]) -> list[ReplicaId]:
+        return [
+            learner
+            for learner in replica.raft.learners
+            if replica.members.get(learner) in receivers and not replica.raft.match_index(learner)
+        ]
+
+    def _copies(self, replica: Replica, receivers: set[NodeId]) -> _Copies:
         table = self._placements.tables[replica.group]
         configuration = replica.raft.configuration
+        filled = set(configuration.members).difference(self._empty_learners(replica, receivers))
         lacking = [
             one
             for one in table.wanted
-            if one not in (configuration.voters if one in table.voters else configuration.members)
+            if one not in (configuration.voters if one in table.voters else filled)
         ]
         return _Copies(
             replica.group,

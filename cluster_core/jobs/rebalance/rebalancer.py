@@ -18,7 +18,7 @@ operator removes members.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -82,7 +82,8 @@ class Rebalancer:
     """Runs the control loop.
 
     ``heard`` holds the reachable servers, ``full()`` returns those with full disks, and
-    ``silent_s(node)`` the time for which a server's replicas have been silent.
+    ``silent_s(node)`` the time for which a server's replicas have been silent. ``filling()``
+    returns the unfinished copies to learners.
     """
 
     def __init__(
@@ -97,6 +98,7 @@ class Rebalancer:
         heard: Collection[NodeId],
         full: Callable[[], Collection[NodeId]],
         silent_s: Callable[[NodeId], float],
+        filling: Callable[[], Awaitable[Collection[object]]],
     ) -> None:
         self._meta = meta
         self._members = members
@@ -108,6 +110,7 @@ class Rebalancer:
         self._heard = heard
         self._full = full
         self._silent_s = silent_s
+        self._filling = filling
         self._at_rest: object = None
         """The last inputs for which there was nothing to do."""
         self._unfinished: tuple[object, Mapping[GroupId, int]] = (None, {})
@@ -201,7 +204,10 @@ class Rebalancer:
             leader_zones=leader_zones,
             databases=self._databases(),
         )
-        self._tell(holders, is_done=not wanted and all(one.settled for one in tables.values()))
+        is_settled = not wanted and all(table.settled for table in tables.values())
+        if is_settled and self._moves and await self._filling():
+            return
+        self._tell(holders, is_done=is_settled)
         if wanted:
             await self._placements.want(wanted)
         else:
