@@ -363,6 +363,8 @@ class OutcomeUnknown(KotobaError):
     code = "timeout"
     status = 504
     title = "Outcome unknown"
+    ADVICE = "; retry with the same Idempotency-Key"
+    """Ends a detail. The APIs without that header leave it out."""
 
 
 class Unreachable(KotobaError):

@@ -361,9 +361,7 @@ class Replica:
         for index in late:
             _, future, _ = self._proposals.pop(index)
             if not future.done():
-                future.set_exception(
-                    OutcomeUnknown("not decided in time; retry with the same Idempotency-Key")
-                )
+                future.set_exception(OutcomeUnknown(f"not decided in time{OutcomeUnknown.ADVICE}"))
 
     @property
     def queued(self) -> int:

@@ -385,9 +385,7 @@ def client_error(error: KotobaError) -> KotobaError:
 
 
 def unknown() -> OutcomeUnknown:
-    return OutcomeUnknown(
-        "an earlier attempt may have been executed; retry with the same Idempotency-Key"
-    )
+    return OutcomeUnknown(f"an earlier attempt may have been executed{OutcomeUnknown.ADVICE}")
 
 
 def _is_retriable(item: Item, outcome: Outcome) -> bool:

@@ -22,6 +22,7 @@ from kotoba_server.bolt.framing import MAGIC, NO_VERSION, NOOP
 from kotoba_server.bolt.packstream import Structure
 from kotoba_server.bolt.summaries import RECEIVE_TIMEOUT_S
 from kotoba_server.gateway.main import Gateway, create_app
+from kotoba_server.gateway.neo4j.errors import code_of, message_of
 from kotoba_server.http.connections import HEAD_S_MAX, IDLE_S_MAX, IDLE_S_MIN
 from tests.app.bolt.wire import (
     ALL,
@@ -546,3 +547,9 @@ async def test_statuses_are_sent_from_version_5_6(port, minor, has_statuses):
     wire.say(*greeting("reader"), run("RETURN"), ALL)
     *_, (_, summary) = [await wire.next() for _ in range(5)]
     assert ("statuses" in summary) == has_statuses
+
+
+def test_an_unknown_outcome_does_not_advise_a_header_that_bolt_lacks():
+    error = errors.OutcomeUnknown("not decided in time; retry with the same Idempotency-Key")
+    message = message_of(error, code_of(error, commits=True))
+    assert message == "It is not known whether this was committed: not decided in time"

@@ -215,7 +215,7 @@ def _may_be_browser(scope: Scope) -> bool:
 
 def message_of(error: KotobaError, code: _Code) -> str:
     problem = problem_document(error)
-    message: str = problem["detail"]
+    message: str = problem["detail"].replace(OutcomeUnknown.ADVICE, "")
     if isinstance(error, AlreadyExists) and "existing" in error.extra:
         message = _unique_violation(error.extra)
     if isinstance(error, DatabaseNotFound) and error.database:  # programs compare all of it
