@@ -315,8 +315,13 @@ def _compose(
 
     def surroundings() -> Surroundings:
         known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()), uniform_settings=uniform)
+        known.is_in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
         if tls is not None:
-            known.certificate = Certificate(int(tls.left_s), is_refused=tls.problem is not None)
+            known.certificate = Certificate(
+                int(tls.left_s),
+                is_refused=tls.problem is not None,
+                is_external=bool(settings.tls_shared_name or settings.client_tls_cert),
+            )
         if sign_on is not None:
             known.oidc_fingerprint, known.oidc_problems = sign_on.fingerprint, sign_on.problems()
         if query_log is not None:

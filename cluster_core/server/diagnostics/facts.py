@@ -121,6 +121,8 @@ class Certificate(msgspec.Struct, array_like=True, frozen=True):
     """Seconds until it expires."""
     is_refused: bool = False
     """True if a newer certificate was supplied but is unusable."""
+    is_external: bool = False
+    """True with a shared or client-facing one, which ``kotoba-cluster certs`` does not issue."""
 
 
 class Surroundings(msgspec.Struct, array_like=True):
@@ -141,6 +143,8 @@ class Surroundings(msgspec.Struct, array_like=True):
     """A hash of the source files of the plugins; empty without any."""
     uniform_settings: dict[str, str] = {}
     """The values that must be equal on all servers, by option."""
+    is_in_pod: bool = False
+    """True in Kubernetes, where servers are not started by hand."""
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):

@@ -78,14 +78,16 @@ def certificates(facts: Facts) -> Iterator[Issue]:
         certificate, name = report.surroundings.certificate, name_of(node)
         if certificate is None:
             continue
-        renew = f"kotoba-cluster certs --out certs --renew --node {name}=HOST"
+        command = f"kotoba-cluster certs --out certs --renew --node {name}=HOST"
+        if certificate.is_external:
+            command = "kotoba status"  # its cautions name the file
         if certificate.is_refused:
             yield Issue(
                 code="certificate_refused",
                 severity="warning",
                 summary=f"{name} cannot use its new certificate and keeps the old one",
                 action="See its log for the reason, and create another certificate",
-                command=renew,
+                command=command,
                 nodes=[name],
             )
         if certificate.left_s < EXPIRES_SOON_S:
@@ -96,7 +98,7 @@ def certificates(facts: Facts) -> Iterator[Issue]:
                 severity="critical" if has_ended else "warning",
                 summary=f"the certificate of {name} {when}",
                 action="Replace its files with a new certificate; no restart is needed",
-                command=renew,
+                command=command,
                 nodes=[name],
             )
 

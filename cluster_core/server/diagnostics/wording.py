@@ -12,6 +12,8 @@ __all__ = ["add_server_command", "counted", "duration", "listed", "make_room"]
 
 def add_server_command(facts: Facts) -> str:
     """Return the command that starts another server and joins it to the cluster."""
+    if any(report.surroundings.is_in_pod for report in facts.reports.values()):
+        return "helm upgrade RELEASE CHART --reset-then-reuse-values --set replicas=COUNT"
     return (
         "kotoba-cluster --node-id=NAME --address=HOST:PORT --bolt-address=HOST:BOLT_PORT "
         f"--peers={facts.entrance}"

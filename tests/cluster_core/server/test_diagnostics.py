@@ -496,6 +496,15 @@ def test_a_server_with_the_name_of_another_is_not_mistaken_for_it() -> None:
     assert found_in(facts) == []
 
 
+def test_pods_are_not_told_to_start_servers_or_issue_certificates_by_hand() -> None:
+    pod = Surroundings(certificate=Certificate(60, is_external=True), is_in_pod=True)
+    issues = issues_in(with_report("node2", disk_free_bytes=0, surroundings=pod))
+    assert {issue.command for issue in issues} == {
+        "helm upgrade RELEASE CHART --reset-then-reuse-values --set replicas=COUNT",
+        "kotoba status",
+    }
+
+
 def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> None:
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
