@@ -78,8 +78,8 @@ class Provider:
         )
         return response.raise_for_status().json()["access_token"]
 
-    def properties(self):
-        """Return the text of an ``--oidc-file``."""
+    def properties(self, **changes):
+        """Return the text of an ``--oidc-file``. A key of None is left out."""
         settings = {
             "display_name": "Trial provider",
             "well_known_discovery_uri": f"{self.url}/.well-known/openid-configuration",
@@ -87,8 +87,11 @@ class Provider:
             "params": f"client_id={AUDIENCE};response_type=code;scope=openid profile",
             "claims.username": "preferred_username",
             "claims.groups": "groups",
+            **changes,
         }
-        return "".join(f"dbms.security.oidc.{ID}.{key}={text}\n" for key, text in settings.items())
+        return "".join(
+            f"dbms.security.oidc.{ID}.{key}={text}\n" for key, text in settings.items() if text
+        )
 
 
 def main():

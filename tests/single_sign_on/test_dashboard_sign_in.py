@@ -1,11 +1,13 @@
 """Tests the dashboard's sign-in through a real provider, with renewal, sign-out and failures."""
 
+from urllib.parse import parse_qsl, urlsplit
+
 import httpx
 import pytest
 
 from tests.dashboard.conftest import browser  # noqa: F401
 from tests.dashboard.visit import Visitor, button, eventually, expect, look, run
-from tests.single_sign_on.provider import AUDIENCE, SHORT_LIVED
+from tests.single_sign_on.provider import AUDIENCE, SECRET, SHORT_LIVED
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -29,6 +31,32 @@ def choose(page, account):
 def sign_in(page, account):
     choose(page, account)
     expect(page.get_by_role("banner")).to_contain_text(f"as {account}")
+
+
+def configure(page, cluster, properties):
+    (cluster.folder / "oidc.conf").write_text(properties)
+    cluster.restart("node1")
+    cluster.wait_settled()
+    page.reload()
+
+
+def renew(page):
+    """Make the renewal due, and wait for the new token."""
+    token = page.evaluate(f"{SESSION}.token")
+    page.evaluate(f"sessionStorage['kotoba.oidc'] = JSON.stringify({{...{SESSION}, renewAt: 0}})")
+    eventually(lambda: page.evaluate(f"{SESSION}.token") != token)
+
+
+def record_requests(page, endpoint):
+    """Return a list that gains the parameters of each request to ``endpoint``."""
+
+    def record(request):
+        if request.url.partition("?")[0] == endpoint:
+            sent.append(dict(parse_qsl(f"{urlsplit(request.url).query}&{request.post_data or ''}")))
+
+    sent = []
+    page.on("request", record)
+    return sent
 
 
 def test_a_user_returns_to_the_same_page_and_signs_out_everywhere(page, provider, cluster, admin):
@@ -97,12 +125,30 @@ def test_a_failed_sign_in_names_its_cause(page, provider, cluster):
 def test_the_id_token_is_sent_if_the_settings_ask_for_it(page, provider, cluster):
     provider.restart()
     setting = "dbms.security.oidc.trial.config=token_type_authentication=id_token"
-    (cluster.folder / "oidc.conf").write_text(provider.properties() + setting)
-    cluster.restart("node1")
-    cluster.wait_settled()
-    page.reload()
+    configure(page, cluster, provider.properties() + setting)
     sign_in(page, "ada")
     with page.expect_response("**/v1/status") as status:
         id_token = page.evaluate(f"{SESSION}.grant.id_token")
     assert status.value.ok
     assert status.value.request.headers["authorization"] == f"Bearer {id_token}"
+
+
+@pytest.mark.parametrize("discovery", [{}, {"well_known_discovery_uri": None}], ids=["on", "off"])
+def test_the_configured_endpoints_get_their_parameters(page, provider, cluster, discovery):
+    provider.restart()
+    properties = provider.properties(
+        issuer=provider.url,
+        jwks_uri=f"{provider.url}/jwks",
+        auth_endpoint=f"{provider.url}/auth?version=2",
+        token_endpoint=f"{provider.url}/token?version=2",
+        params="client_id=web;scope=openid profile",
+        auth_params="access_type=offline",
+        token_params=f"client_secret={SECRET};tenant=ours",
+        **discovery,
+    )
+    configure(page, cluster, properties)
+    logins, grants = (record_requests(page, f"{provider.url}/{path}") for path in ("auth", "token"))
+    sign_in(page, "bob")
+    renew(page)
+    assert [(login["version"], login["access_type"]) for login in logins] == [("2", "offline")]
+    assert [(grant["version"], grant["tenant"]) for grant in grants] == [("2", "ours")] * 2

@@ -51,8 +51,10 @@ def _described(provider: IdentityProvider) -> dict[str, Any]:
         "name": settings.display_name or settings.id,
         "auth_flow": settings.auth_flow,
         "params": settings.params,
+        "auth_params": settings.auth_params,
+        "token_params": settings.token_params,
         "config": settings.config,
-        "well_known_discovery_uri": settings.well_known_discovery_uri,
+        "well_known_discovery_uri": settings.well_known_discovery_uri or "",
         "auth_endpoint": provider.metadata.authorization_endpoint,
         "token_endpoint": provider.metadata.token_endpoint,
     }

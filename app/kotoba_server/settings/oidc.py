@@ -30,19 +30,36 @@ _PAIR: Final = re.compile(
     r"""(?:"([^"]+)"|'([^']+)'|([^"'“”„‘’=;,\s][^"=;,]*?))\s*=([^;]*)[;\s]*"""
 )
 
+_HASHED_IF_SET: Final = (
+    "jwks_file",
+    "auth_endpoint",
+    "auth_params",
+    "token_endpoint",
+    "token_params",
+    "claims.audience",
+)
+"""Keys that 0.7.0 lacks. Its servers must compute the same fingerprint for the same file."""
+
 
 class ProviderSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of one identity provider."""
 
     id: str
-    well_known_discovery_uri: str
+    well_known_discovery_uri: str | None = None
     audience: tuple[str, ...]
     issuer: str | None = None
     jwks_uri: str | None = None
+    jwks_file: str | None = None
+    auth_endpoint: str | None = None
+    token_endpoint: str | None = None
     display_name: str | None = None
     auth_flow: str = "pkce"
     params: dict[str, str] = {}
+    auth_params: dict[str, str] | None = None
+    token_params: dict[str, str] | None = None
     config: dict[str, str] = {}
+    audience_claim: str | None = msgspec.field(default=None, name="claims.audience")
+    """None for ``aud``."""
     username_claim: str = msgspec.field(default="sub", name="claims.username")
     groups_claim: str | None = msgspec.field(default=None, name="claims.groups")
     roles_by_group: dict[str, frozenset[str]] | None = msgspec.field(default=None, name=_MAPPING)
@@ -81,7 +98,11 @@ def check_oidc_file(path: Path | None) -> Path | None:
 
 def fingerprint(providers: Sequence[ProviderSettings]) -> str:
     """Return a hash of the settings. Comments and the order of lines do not affect it."""
-    return sha256(msgspec.json.encode(providers, order="sorted")).hexdigest()[:16]
+    hashed = [
+        {key: value for key, value in provider.items() if value or key not in _HASHED_IF_SET}
+        for provider in msgspec.to_builtins(providers, order="sorted")
+    ]
+    return sha256(msgspec.json.encode(hashed, order="sorted")).hexdigest()[:16]
 
 
 def check_url(url: str) -> str:
@@ -98,13 +119,33 @@ def check_url(url: str) -> str:
 
 
 def _provider(id: str, values: dict[str, Any]) -> ProviderSettings:
-    required = ["well_known_discovery_uri", "audience"]
+    if "jwks_uri" in values and "jwks_file" in values:
+        raise ValueError(f"{_PREFIX}{id}.jwks_file does not go with jwks_uri")
+    if "well_known_discovery_uri" not in values and (missing := _left_to_discovery(values)):
+        raise ValueError(
+            f"{_PREFIX}{id}.well_known_discovery_uri is missing; "
+            f"without it, set {', '.join(missing)}"
+        )
+    required = ["audience"]
     if _MAPPING in values:
         required.append("claims.groups")
     for name in required:
         if name not in values:
             raise ValueError(f"{_PREFIX}{id}.{name} is missing")
     return msgspec.convert({"id": id, **values}, ProviderSettings)
+
+
+def _left_to_discovery(values: dict[str, Any]) -> list[str]:
+    needed = ["issuer"] if "jwks_file" in values else ["issuer", "jwks_uri"]
+    if "client_id" in values.get("params", ()):  # browsers sign in
+        needed += ["auth_endpoint", "token_endpoint"]
+    return [name for name in needed if name not in values]
+
+
+def _absolute_path(text: str) -> str:
+    if not Path(text).is_absolute():
+        raise ValueError("must be an absolute path")
+    return text
 
 
 def _word(text: str) -> str:
@@ -161,10 +202,16 @@ _READERS: Final[dict[str, Callable[[str], object]]] = {
     "audience": _words,
     "issuer": _word,
     "jwks_uri": check_url,
+    "jwks_file": _absolute_path,
+    "auth_endpoint": check_url,
+    "token_endpoint": check_url,
     "display_name": str,
     "auth_flow": _flow,
     "params": _parameters,
+    "auth_params": _parameters,
+    "token_params": _parameters,
     "config": _parameters,
+    "claims.audience": _claim,
     "claims.username": _claim,
     "claims.groups": _claim,
     _MAPPING: _mapping,

@@ -28,8 +28,13 @@ const LIFETIME_S = 300;
 export interface Provider {
   readonly id: string;
   readonly name: string;
+  /** Empty without discovery. Both endpoints are then present. */
   readonly well_known_discovery_uri: string;
+  readonly auth_endpoint?: string;
+  readonly token_endpoint?: string;
   readonly params: Readonly<Record<string, string>>;
+  readonly auth_params?: Readonly<Record<string, string>>;
+  readonly token_params?: Readonly<Record<string, string>>;
   readonly config?: Readonly<Record<string, string>>;
 }
 
@@ -67,14 +72,24 @@ export async function findProviders(): Promise<Provider[]> {
   return providers.filter(({ params }) => params.client_id);
 }
 
-function oidcClient({ id, params, well_known_discovery_uri }: Provider): OidcClient {
+function oidcClient(provider: Provider): OidcClient {
+  const { id, auth_endpoint, token_endpoint, token_params = {} } = provider;
+  const params = { ...provider.params, ...provider.auth_params };
   const { client_id = "", scope = "profile", response_type, redirect_uri, ...extra } = params;
+  const { client_secret } = token_params;
+  const metadataUrl = provider.well_known_discovery_uri;
+  const endpoints = {
+    ...(auth_endpoint && { authorization_endpoint: auth_endpoint }),
+    ...(token_endpoint && { token_endpoint }),
+  };
   return new OidcClient({
-    authority: well_known_discovery_uri,
-    metadataUrl: well_known_discovery_uri,
+    authority: metadataUrl || id,
+    ...(metadataUrl ? { metadataUrl, metadataSeed: endpoints } : { metadata: endpoints }),
     client_id,
+    ...(client_secret && { client_secret }), // a revocation needs it too
     scope: [...new Set(["openid", ...scope.split(" ")])].join(" "),
     extraQueryParams: extra,
+    extraTokenParams: token_params,
     // A URI for each provider prevents mix-up attacks, which send a code to the wrong one.
     redirect_uri: `${root}?idp_id=${encodeURIComponent(id)}`,
     post_logout_redirect_uri: root,
@@ -154,7 +169,8 @@ async function renew(session: Session): Promise<void> {
   let next: Session;
   try {
     if (!grant.refresh_token) throw new Error("no refresh token was issued");
-    const request = { state: grant, timeoutInSeconds: TIMEOUT_S };
+    const extraTokenParams = provider.token_params ?? {};
+    const request = { state: grant, timeoutInSeconds: TIMEOUT_S, extraTokenParams };
     const response = await oidcClient(provider).useRefreshToken(request);
     next = sessionOf(provider, response, grant.refresh_token);
   } catch (error) {

@@ -4567,7 +4567,7 @@ export interface components {
         };
         /**
          * OidcProvider
-         * @description An identity provider. Its endpoints are absent until the server has reached it.
+         * @description An identity provider. Discovered endpoints are absent until the server has reached it.
          */
         OidcProvider: {
             /** Id */
@@ -4584,7 +4584,10 @@ export interface components {
             config: {
                 [key: string]: string;
             };
-            /** Well Known Discovery Uri */
+            /**
+             * Well Known Discovery Uri
+             * @description Empty without discovery.
+             */
             well_known_discovery_uri: string;
             /**
              * Auth Endpoint
@@ -4596,6 +4599,14 @@ export interface components {
              * @default
              */
             token_endpoint?: string;
+            /** Auth Params */
+            auth_params?: {
+                [key: string]: string;
+            };
+            /** Token Params */
+            token_params?: {
+                [key: string]: string;
+            };
         };
         Operation: components["schemas"]["CreateNode"] | components["schemas"]["UpdateNode"] | components["schemas"]["DeleteNode"] | components["schemas"]["CreateEdge"] | components["schemas"]["UpdateEdge"] | components["schemas"]["DeleteEdge"] | components["schemas"]["MergeNode"] | components["schemas"]["MergeEdge"];
         /**

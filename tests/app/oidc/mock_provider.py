@@ -39,7 +39,8 @@ class MockProvider:
 
     def settings(self, **changes):
         usual = {"id": "corp", "audience": ("graph",), "groups_claim": "groups"}
-        return ProviderSettings(well_known_discovery_uri=f"{self.url}/metadata", **usual | changes)
+        usual["well_known_discovery_uri"] = f"{self.url}/metadata"
+        return ProviderSettings(**usual | changes)
 
     def respond(self, path):
         self.fetches += path == "/keys"

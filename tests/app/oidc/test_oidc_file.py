@@ -62,6 +62,12 @@ def test_a_group_keeps_its_name_and_its_roles_add_up(saved, written, group):
         ("https://", "http://127.0.0.1.", "must be an https:// URL"),
         ("https://", "https://name:secret@", "without credentials"),
         ("display_name=Company login", "auth_flow=implicit", "auth_flow must be pkce"),
+        ("well_known_discovery_uri", "issuer", "set jwks_uri, auth_endpoint, token_endpoint"),
+        ("well_known_discovery_uri", "jwks_uri", "without it, set issuer"),
+        ("# Other", f"{CORP}token_endpoint=http://a.example\n#", "must be an https:// URL"),
+        ("# Other", f"{CORP}auth_endpoint=javascript:a\n#", "must be an https:// URL"),
+        ("# Other", f"{CORP}jwks_file=keys\n#", "must be an absolute path"),
+        ("# Other", f"{CORP}jwks_file=/a\n{CORP}jwks_uri=https://a.example\n#", "does not go with"),
         ("=groups", "=groups # ours", "or a comment"),
         ("=groups", "=$.realm.roles", "JSONPath"),
         ("mapping=\\", "mapping=", "line 9 is neither key=value nor a comment"),
@@ -99,3 +105,13 @@ def test_only_the_meaning_of_a_file_affects_its_fingerprint(saved):
         for roles in ("reader, analyst", "analyst,reader", "reader")
     )
     assert first == same != other
+
+
+def test_a_file_keeps_the_fingerprint_that_0_7_0_gave_it(saved):
+    shortest = f"{CORP}well_known_discovery_uri=https://a.example\n{CORP}audience=b,a\n"
+    assert fingerprint(read_oidc_file(saved(EXAMPLE))) == "aad41c4db43c397a"
+    assert fingerprint(read_oidc_file(saved(shortest))) == "f38cf3e8272bebce"
+    assert (
+        fingerprint(read_oidc_file(saved(f"{shortest}{CORP}claims.audience=azp")))
+        != "f38cf3e8272bebce"
+    )

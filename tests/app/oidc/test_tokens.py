@@ -1,6 +1,7 @@
 """Tests token verification and the refresh of signing keys, in virtual time."""
 
 import asyncio
+import json
 from contextlib import asynccontextmanager
 from functools import wraps
 
@@ -12,7 +13,7 @@ from jwt.algorithms import HMACAlgorithm
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import Overloaded, Unavailable
-from kotoba_server.gateway.access import digest_of, rate_limits, tokens
+from kotoba_server.gateway.access import digest_of, identity_provider, rate_limits, tokens
 from kotoba_server.gateway.access.identity_provider import WAITERS_MAX
 from kotoba_server.gateway.problems import TokenRefused
 from tests.app.oidc.mock_provider import MockProvider, signing_on
@@ -167,6 +168,64 @@ async def test_a_configured_issuer_and_key_set_need_no_metadata(provider):
     del provider.documents["/metadata"]
     async with trusting(provider, issuer="ours", jwks_uri=f"{provider.url}/keys") as sign_on:
         assert (await verify(sign_on, provider.token(iss="ours"))).login.name == "ann"
+
+
+@in_virtual_time
+async def test_a_configured_endpoint_replaces_the_discovered_one(provider):
+    async with trusting(provider, token_endpoint="https://tokens.example/v2") as sign_on:
+        await verify(sign_on, provider.token())
+    [trusted] = sign_on.providers
+    assert trusted.metadata.authorization_endpoint == f"{provider.url}/auth"
+    assert trusted.browser_origins() == {provider.url, "https://tokens.example"}
+
+
+def trusting_file(provider, path):
+    settings = {"well_known_discovery_uri": None, "issuer": provider.url, "jwks_file": str(path)}
+    return trusting(provider, **settings)
+
+
+async def test_keys_in_a_file_rotate_without_any_request(provider, tmp_path, monkeypatch):
+    monkeypatch.setattr(identity_provider, "PAUSE_S", 0.01)
+    provider.http_get = None
+    (path := tmp_path / "keys").write_text(json.dumps(provider.documents["/keys"]))
+    async with trusting_file(provider, path) as sign_on:
+        old = await verify(sign_on, provider.token())
+        provider.rotate()
+        path.write_text(json.dumps(provider.documents["/keys"]), "utf-16")
+        await verify(sign_on, provider.token())
+        assert old.key.is_withdrawn
+        assert not sign_on.problems()
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "problem"),
+    [
+        ("absent", "", "no such file"),
+        (".", "", "not a regular file"),
+        ("keys", "-----BEGIN PUBLIC KEY-----", "is no JSON Web Key Set"),
+        ("keys", '{"kty": "RSA"}', "field `keys`"),
+    ],
+)
+async def test_an_unusable_key_file_counts_as_an_outage(provider, tmp_path, name, text, problem):
+    (tmp_path / "keys").write_text(text)
+    async with trusting_file(provider, tmp_path / name) as sign_on:
+        with pytest.raises(Unavailable):
+            await verify(sign_on, provider.token())
+        assert problem in sign_on.problems()["corp"]
+
+
+@in_virtual_time
+async def test_another_claim_holds_the_audience_only_for_its_own_provider(provider):
+    other = provider.settings(id="other", issuer="other", audience=("mail",))
+    async with trusting(provider, other, audience_claim="client_id") as sign_on:
+        for audience in (None, "api"):
+            await verify(sign_on, provider.token(aud=audience, client_id="graph"))
+        for client in (None, "graphs", {"graph": 1}):
+            with pytest.raises(TokenRefused, match=r"audience \(client_id\)"):
+                await verify(sign_on, provider.token(client_id=client))
+        for client in ("graph", "mail"):
+            with pytest.raises(TokenRefused, match="is not accepted"):
+                await verify(sign_on, provider.token(iss="other", aud=None, client_id=client))
 
 
 @in_virtual_time

@@ -32,6 +32,13 @@ const browsers = {
   ]),
   post_logout_redirect_uris: HOSTS.map((host) => `http://${host}/`),
 };
+// Like Google's clients, it needs its secret even in a browser.
+const web = {
+  ...browsers,
+  client_id: "web",
+  client_secret: secret,
+  token_endpoint_auth_method: "client_secret_post",
+};
 const programs = Object.keys(groups).map((name) => ({
   client_id: name,
   client_secret: secret,
@@ -40,7 +47,7 @@ const programs = Object.keys(groups).map((name) => ({
 }));
 
 const provider = new Provider(`http://127.0.0.1:${port}`, {
-  clients: [browsers, ...programs],
+  clients: [browsers, web, ...programs],
   jwks: { keys },
   cookies: { keys: [randomUUID()] },
   claims: { openid: ["sub"], profile: ["preferred_username", "groups"] },

@@ -7,10 +7,12 @@ wakes that task and waits for it: refusing the token at once would fail logins a
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
 
@@ -72,7 +74,7 @@ class IdentityProvider:
         self, settings: ProviderSettings, http_get: HttpGet, now: Callable[[], float]
     ) -> None:
         self.settings: Final = settings
-        self.metadata = Metadata()
+        self.metadata = _overridden(Metadata(), settings)
         self.problem: str | None = None
         """The reason why the latest fetch failed."""
         self.trusted_until = 0.0
@@ -86,7 +88,7 @@ class IdentityProvider:
 
     @property
     def issuer(self) -> str | None:
-        return self.settings.issuer or self.metadata.issuer
+        return self.metadata.issuer
 
     def browser_origins(self) -> set[str]:
         """Return the origins from which a page fetches the metadata and its tokens."""
@@ -166,30 +168,36 @@ class IdentityProvider:
         self.problem = problem
 
     async def _fetch_metadata(self) -> None:
-        url = self.settings.well_known_discovery_uri
-        metadata = await self._get(url, Metadata)
-        for name in ("issuer", "jwks_uri"):
-            if not (getattr(self.settings, name) or getattr(metadata, name)):
-                raise Unreachable(f"{url} names no {name}")
+        if (url := self.settings.well_known_discovery_uri) is None:
+            return
+        metadata = _overridden(await self._get(url, Metadata), self.settings)
+        if not metadata.issuer:
+            raise Unreachable(f"{url} names no issuer")
+        if not (metadata.jwks_uri or self.settings.jwks_file):
+            raise Unreachable(f"{url} names no jwks_uri")
         for name in ("jwks_uri", "authorization_endpoint", "token_endpoint"):
             try:
-                if endpoint := getattr(self.settings, name, None) or getattr(metadata, name):
+                if endpoint := getattr(metadata, name):
                     check_url(endpoint)
             except ValueError as error:
                 raise Unreachable(f"{url}: {name} {error}") from None
         self.metadata = metadata
 
     async def _fetch_keys(self) -> None:
-        if (url := self.settings.jwks_uri or self.metadata.jwks_uri) is None:
+        if source := self.settings.jwks_file:
+            key_set = await asyncio.to_thread(_read_key_set, Path(source))
+        elif source := self.metadata.jwks_uri:
+            key_set = await self._get(source, _KeySet)
+        else:
             return
-        published = list(filter(None, map(_signing_key, (await self._get(url, _KeySet)).keys)))
+        published = list(filter(None, map(_signing_key, key_set.keys)))
         for key in self._keys:
             key.is_withdrawn = key not in published
         kept = [key for key in self._keys if not key.is_withdrawn]
         self._keys = kept + [key for key in published if key not in kept]
         self.trusted_until = self._now() + REFRESH_S + OUTAGE_S
         if not published:
-            raise Unreachable(f"{url} has no public key for signatures")
+            raise Unreachable(f"{source} has no public key for signatures")
 
     async def _get(self, url: str, kind: type[T]) -> T:
         """Download a JSON document. Raises Unreachable."""
@@ -210,6 +218,28 @@ class IdentityProvider:
             raise Unreachable(f"{url}: no response within {FETCH_S:g} s") from None
         except (Unreachable, ValueError, RecursionError, msgspec.DecodeError) as error:
             raise Unreachable(f"{url}: {error}") from None
+
+
+def _overridden(discovered: Metadata, settings: ProviderSettings) -> Metadata:
+    return Metadata(
+        issuer=settings.issuer or discovered.issuer,
+        jwks_uri=None if settings.jwks_file else settings.jwks_uri or discovered.jwks_uri,
+        authorization_endpoint=settings.auth_endpoint or discovered.authorization_endpoint,
+        token_endpoint=settings.token_endpoint or discovered.token_endpoint,
+    )
+
+
+def _read_key_set(path: Path) -> _KeySet:
+    """Raises Unreachable."""
+    try:
+        if path.stat().st_size > DOCUMENT_BYTES_MAX or not path.is_file():
+            raise ValueError(f"not a regular file of at most {DOCUMENT_BYTES_MAX} bytes")
+        # Unlike msgspec, json reads a byte order mark and UTF-16, which PowerShell writes.
+        return msgspec.convert(json.loads(path.read_bytes()), _KeySet)
+    except OSError as error:
+        raise Unreachable(f"cannot read {path}: {str(error.strerror).lower()}") from None
+    except (ValueError, RecursionError, msgspec.ValidationError) as error:
+        raise Unreachable(f"{path} is no JSON Web Key Set: {error}") from None
 
 
 def _signing_key(jwk: dict[str, Any]) -> SigningKey | None:

@@ -90,6 +90,7 @@ class SingleSignOn:
         if algorithm not in ALGORITHMS:
             raise TokenRefused(f"The token's algorithm must be one of {', '.join(ALGORITHMS)}")
         provider = await self._provider_of(unverified["payload"])
+        audience_claim = _audience_claim(provider.settings)
         for key in await provider.keys_for(unverified["header"].get("kid")):
             try:
                 claims = jwt.decode(
@@ -100,7 +101,8 @@ class SingleSignOn:
                     issuer=provider.issuer,
                     leeway=LEEWAY_S,
                     options={
-                        "require": ["iss", "aud", "exp", "sub"],
+                        "require": ["iss", audience_claim, "exp", "sub"],
+                        "verify_aud": audience_claim == "aud",  # _provider_of checks any other
                         "verify_exp": False,  # each request checks it
                         "enforce_minimum_key_length": True,
                     },
@@ -112,15 +114,14 @@ class SingleSignOn:
 
     async def _provider_of(self, claims: dict[str, Any]) -> IdentityProvider:
         """Choose by audience and issuer, since several providers may share either."""
-        issuer, audience = claims.get("iss"), claims.get("aud")
-        audiences = audience if isinstance(audience, list) else [audience]
-        candidates = [
-            provider
-            for provider in self.providers
-            if any(name in audiences for name in provider.settings.audience)
-        ]
+        issuer = claims.get("iss")
+        candidates = [entry for entry in self.providers if _has_audience(claims, entry.settings)]
         if not candidates:
-            raise TokenRefused(f"The token's audience (aud) is not accepted: {audience!a:.120}")
+            issuing = (entry.settings for entry in self.providers if entry.issuer == issuer)
+            claim = next(map(_audience_claim, issuing), "aud")
+            raise TokenRefused(
+                f"The token's audience ({claim}) is not accepted: {claims.get(claim)!a:.120}"
+            )
         for provider in candidates:
             await provider.discovered()
             if issuer is not None and provider.issuer == issuer:
@@ -129,6 +130,16 @@ class SingleSignOn:
             if provider.issuer is None:
                 raise provider.unavailable()
         raise TokenRefused(f"The token's issuer (iss) is not accepted: {issuer!a:.120}")
+
+
+def _audience_claim(settings: ProviderSettings) -> str:
+    return settings.audience_claim or "aud"
+
+
+def _has_audience(claims: dict[str, Any], settings: ProviderSettings) -> bool:
+    value = claims.get(_audience_claim(settings))
+    audiences = value if isinstance(value, list) else [value]
+    return any(name in audiences for name in settings.audience)
 
 
 def _expiry(claims: dict[str, Any]) -> float:

@@ -173,16 +173,18 @@ class ScrapeTargets(ResponseModel):
 
 
 class OidcProvider(ResponseModel):
-    """An identity provider. Its endpoints are absent until the server has reached it."""
+    """An identity provider. Discovered endpoints are absent until the server has reached it."""
 
     id: str
     name: str
     auth_flow: str
     params: dict[str, str]
     config: dict[str, str]
-    well_known_discovery_uri: str
+    well_known_discovery_uri: Annotated[str, Field(description="Empty without discovery.")]
     auth_endpoint: str = ""
     token_endpoint: str = ""
+    auth_params: dict[str, str] = Field(default_factory=dict)
+    token_params: dict[str, str] = Field(default_factory=dict)
 
 
 class AuthConfig(ResponseModel):
