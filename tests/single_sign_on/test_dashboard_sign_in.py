@@ -152,3 +152,13 @@ def test_the_configured_endpoints_get_their_parameters(page, provider, cluster, 
     renew(page)
     assert [(login["version"], login["access_type"]) for login in logins] == [("2", "offline")]
     assert [(grant["version"], grant["tenant"]) for grant in grants] == [("2", "ours")] * 2
+
+
+def test_a_renewal_sends_the_scope_and_omits_it_once_refused(page, provider, cluster):
+    provider.restart()
+    scope = "openid profile offline_access"  # the last is granted only with prompt=consent
+    configure(page, cluster, provider.properties(params=f"client_id={AUDIENCE};scope={scope}"))
+    sign_in(page, "bob")
+    grants = record_requests(page, f"{provider.url}/token")
+    renew(page)
+    assert [grant.get("scope") for grant in grants] == [scope, None]

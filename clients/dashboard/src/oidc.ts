@@ -169,10 +169,7 @@ async function renew(session: Session): Promise<void> {
   let next: Session;
   try {
     if (!grant.refresh_token) throw new Error("no refresh token was issued");
-    const extraTokenParams = provider.token_params ?? {};
-    const request = { state: grant, timeoutInSeconds: TIMEOUT_S, extraTokenParams };
-    const response = await oidcClient(provider).useRefreshToken(request);
-    next = sessionOf(provider, response, grant.refresh_token);
+    next = sessionOf(provider, await refresh(session), grant.refresh_token);
   } catch (error) {
     const failure = `Your session could not be renewed. ${reasonOf(provider, error)}`;
     next = { ...session, failure, renewAt: Math.min(Date.now() + RETRY_MS, expiresAt) };
@@ -180,6 +177,21 @@ async function renew(session: Session): Promise<void> {
   // The user may have signed out meanwhile.
   if (storedSession()?.token === session.token)
     sessionStorage.setItem(SESSION, JSON.stringify(next));
+}
+
+/**
+ * Redeems the refresh token. Entra ID needs the scope again. A provider that granted only a part of
+ * it refuses that (RFC 6749, section 6), and gets a second request without one.
+ */
+async function refresh({ provider, grant }: Session): Promise<SigninResponse> {
+  const client = oidcClient(provider);
+  const { scope, extraTokenParams } = client.settings;
+  const redeem = (state: RefreshState) =>
+    client.useRefreshToken({ state, extraTokenParams, timeoutInSeconds: TIMEOUT_S });
+  return redeem({ ...grant, scope }).catch((error: unknown) => {
+    if (!(error instanceof ErrorResponse)) throw error;
+    return redeem(grant);
+  });
 }
 
 /** Revokes the refresh token and leaves for the logout page, if the provider offers these. */
