@@ -72,8 +72,10 @@ def test_a_user_returns_to_the_same_page_and_signs_out_everywhere(page, provider
 
     refresh = {"grant_type": "refresh_token", "client_id": AUDIENCE}
     refresh["refresh_token"] = page.evaluate(f"{SESSION}.grant.refresh_token")
+    logouts = record_requests(page, f"{provider.url}/session/end")
     button(page, "Sign out").click()
     button(page, "Log out").wait_for()
+    assert (logouts[0]["client_id"], logouts[0]["logout_uri"]) == (AUDIENCE, f"{cluster.urls[0]}/")
     assert httpx.post(f"{provider.url}/token", data=refresh).json()["error"] == "invalid_grant"
     button(page, "Log out").click()
     button(page, CONTINUE).wait_for()

@@ -198,8 +198,11 @@ async function refresh({ provider, grant }: Session): Promise<SigninResponse> {
 export async function endSession(session: Session): Promise<void> {
   const client = oidcClient(session.provider);
   const { refresh_token, id_token } = session.grant;
+  const { client_id } = client.settings;
+  // Cognito reads only client_id and logout_uri, which is its name for post_logout_redirect_uri.
+  const extraQueryParams = { logout_uri: root, ...client.settings.extraQueryParams };
   const [logout] = await Promise.allSettled([
-    client.createSignoutRequest({ id_token_hint: id_token }),
+    client.createSignoutRequest({ id_token_hint: id_token, client_id, extraQueryParams }),
     refresh_token && client.revokeToken(refresh_token, "refresh_token"),
   ]);
   if (logout.status === "fulfilled") location.replace(logout.value.url);
