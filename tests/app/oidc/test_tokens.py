@@ -229,6 +229,20 @@ async def test_another_claim_holds_the_audience_only_for_its_own_provider(provid
 
 
 @in_virtual_time
+async def test_only_a_groups_claim_that_no_token_has_had_is_reported(provider, caplog):
+    async with trusting(provider) as sign_on:
+        for groups in ("staff", None):
+            await verify(sign_on, provider.token(groups=groups))
+    async with trusting(provider, groups_claim="realm_access.roles") as sign_on:
+        for name in "ab":
+            text = provider.token(sub=name, realm_access={"roles": ["admin"]})
+            assert (await verify(sign_on, text)).login.token.names == ()
+    [warning] = caplog.messages
+    assert "the claim realm_access.roles" in warning
+    assert warning.endswith("['aud', 'exp', 'iss', 'realm_access', 'sub']")
+
+
+@in_virtual_time
 async def test_the_cache_drops_its_oldest_token(provider, monkeypatch):
     monkeypatch.setattr(tokens, "TOKENS_MAX", 2)
     texts = [provider.token(sub=name) for name in "abc"]

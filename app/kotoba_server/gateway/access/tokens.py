@@ -58,6 +58,8 @@ class SingleSignOn:
         self.fingerprint: Final = fingerprint(providers)
         self.now: Final = now
         self._verified: OrderedDict[Digest, VerifiedToken] = OrderedDict()
+        self._groups_checked: set[str] = set()
+        """The ids of the providers whose first token has been seen."""
 
     async def run(self) -> None:
         """Keep the providers' keys current, until cancelled."""
@@ -109,8 +111,25 @@ class SingleSignOn:
                 )
             except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
                 continue
-            return VerifiedToken(_login(claims, provider.settings), _expiry(claims), provider, key)
+            login = _login(claims, provider.settings)
+            self._check_groups_claim(claims, provider.settings)
+            return VerifiedToken(login, _expiry(claims), provider, key)
         raise TokenRefused(f"The token's signature matches no key of {provider.settings.id}")
+
+    def _check_groups_claim(self, claims: dict[str, Any], settings: ProviderSettings) -> None:
+        """Warn once of a claim that no token has had. It is no error: a user may be in no group."""
+        if settings.id in self._groups_checked or (claim := settings.groups_claim) is None:
+            return
+        self._groups_checked.add(settings.id)
+        if claim not in claims and not _is_omitted(claim, claims):
+            log.warning(
+                "no token of the identity provider %s has had the claim %s yet, so its users have "
+                "only PUBLIC; claims.groups must name a top-level claim; the token of %s has %s",
+                settings.id,
+                claim,
+                claims["sub"],
+                sorted(claims),
+            )
 
     async def _provider_of(self, claims: dict[str, Any]) -> IdentityProvider:
         """Choose by audience and issuer, since several providers may share either."""
