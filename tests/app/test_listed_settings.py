@@ -42,7 +42,7 @@ async def test_an_admin_sees_all_settings_but_the_secrets(node):
     rows = await rows_of(node, "SHOW SETTINGS YIELD *")
     assert SECRET not in repr(rows)
     hidden = NodeSettings.model_fields.keys() - {row[0] for row in rows}
-    assert hidden == {"cluster_secret", "accepted_secret", "admin_key", "auth"}
+    assert hidden == {"cluster_secret", "accepted_secret", "admin_key", "auth", "oidc_proxy"}
     assert (
         await node.execute_cypher("SHOW SETTINGS", client=ClientInfo(is_admin=False))
     ).rows == []

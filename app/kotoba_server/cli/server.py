@@ -172,6 +172,12 @@ def _dev(
     oidc_file: Annotated[
         Path | None, typer.Option(help="File with single sign-on settings. Needs KOTOBA_AUTH.")
     ] = None,
+    oidc_ca: Annotated[
+        Path | None, typer.Option(help="PEM file with the identity providers' authorities.")
+    ] = None,
+    oidc_proxy: Annotated[
+        str | None, typer.Option(help="URL of the proxy for identity providers.")
+    ] = None,
     query_log_dir: Annotated[
         Path | None, typer.Option(help="Folder into which each server writes its query log.")
     ] = None,
@@ -194,6 +200,10 @@ def _dev(
         "isolation": isolation,
         "neo4j_behaviours": neo4j_behaviours,
     }
+    if oidc_ca is not None:
+        settings["oidc_ca"] = oidc_ca.absolute()
+    if oidc_proxy is not None:
+        settings["oidc_proxy"] = oidc_proxy
     if query_log_dir is not None:
         settings["query_log_dir"] = query_log_dir.absolute()
     if plugins_dir is not None:

@@ -11,6 +11,7 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -250,9 +251,12 @@ def _single_sign_on(settings: NodeSettings) -> SingleSignOn | None:
     if settings.oidc_file is None:
         return None
     from kotoba_server.gateway.access.tokens import SingleSignOn
-    from kotoba_server.peers.http_get import http_get
+    from kotoba_server.peers.http_get import http_get, trust_also
 
-    return SingleSignOn(read_oidc_file(settings.oidc_file), http_get)
+    trusted = trust_also(settings.oidc_ca) if settings.oidc_ca else None
+    proxy = settings.oidc_proxy.get_secret_value() if settings.oidc_proxy else None
+    fetch = partial(http_get, trusted=trusted, proxy=proxy)
+    return SingleSignOn(read_oidc_file(settings.oidc_file), fetch)
 
 
 def _plugins(settings: NodeSettings) -> Plugins | None:

@@ -12,12 +12,13 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from functools import cache
 from importlib import import_module
+from pathlib import Path
 from typing import Final
 
 from cluster_core.common.ports import HttpRequest, HttpResponse
 from cluster_core.errors import Unreachable
 
-__all__ = ["http_get"]
+__all__ = ["http_get", "trust_also"]
 
 CONNECT_S: Final = 10.0
 """The caller's timeout bounds all other waits."""
@@ -29,11 +30,18 @@ _HEADERS: Final = {
 
 
 @asynccontextmanager
-async def http_get(request: HttpRequest) -> AsyncIterator[HttpResponse]:
-    trusted = await asyncio.to_thread(_prepare)
+async def http_get(
+    request: HttpRequest, *, trusted: ssl.SSLContext | None = None, proxy: str | None = None
+) -> AsyncIterator[HttpResponse]:
+    """Only HTTPS goes through ``proxy``, which could alter a plain response."""
+    system = await asyncio.to_thread(_prepare)
     import httpx
 
+    trusted = trusted or system
     try:
+        tunnel = None
+        if proxy is not None and request.scheme == "https":
+            tunnel = httpx.Proxy(proxy, ssl_context=trusted if proxy.startswith("https:") else None)
         url = httpx.URL(
             scheme=request.scheme,
             host=request.host,
@@ -43,13 +51,27 @@ async def http_get(request: HttpRequest) -> AsyncIterator[HttpResponse]:
         headers, extensions = {**_HEADERS, **request.headers}, {"timeout": {"connect": CONNECT_S}}
         sent = httpx.Request("GET", url, headers=headers, extensions=extensions)
         async with (
-            httpx.AsyncHTTPTransport(verify=trusted, trust_env=False) as transport,
+            httpx.AsyncHTTPTransport(verify=trusted, proxy=tunnel, trust_env=False) as transport,
             aclosing(await transport.handle_async_request(sent)) as response,
         ):
             location = response.headers.get("location")
             yield HttpResponse(response.status_code, location, response.aiter_raw())
     except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-        raise Unreachable(f"the download failed: {str(error) or type(error).__name__}") from None
+        subject = "the download through the proxy" if tunnel else "the download"
+        raise Unreachable(f"{subject} failed: {str(error) or type(error).__name__}") from None
+
+
+def trust_also(authorities: Path) -> ssl.SSLContext:
+    """Return a context that trusts the certificates of a PEM file, and the system's.
+
+    It verifies alike on every Python. From 3.13, the default accepts an intermediate authority
+    alone, but refuses a root without key usage, as ``openssl req -x509`` makes it.
+    """
+    context = ssl.create_default_context()
+    context.load_verify_locations(authorities)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 @cache

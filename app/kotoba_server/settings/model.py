@@ -33,6 +33,7 @@ from kotoba_server.settings.values import (
     check_api_key,
     check_auth,
     check_auth_file,
+    check_authorities,
     check_backup_targets,
     check_file_mode,
     check_hosts,
@@ -42,6 +43,7 @@ from kotoba_server.settings.values import (
     check_networks,
     check_node_id,
     check_origins,
+    check_proxy,
     check_root_path,
     check_secret,
     check_urls,
@@ -153,6 +155,12 @@ class _ProcessSettings(BaseSettings):
     oidc_file: Path | None = setting_field(None, Subject.SECURITY)
     """File with Neo4j's dbms.security.oidc.* settings, the same on all servers. Tokens of these
     identity providers then work like API keys. Default: no single sign-on."""
+    oidc_ca: Path | None = setting_field(None, Subject.SECURITY)
+    """PEM file with the certificate authorities of identity providers and of --oidc-proxy, trusted
+    in addition to the system's."""
+    oidc_proxy: SecretStr | None = setting_field(None, Subject.SECURITY)
+    """URL of the proxy through which identity providers are reached, such as http://proxy:3128.
+    With name:password@ before the host, prefer the variable. Default: no proxy."""
     query_log_dir: Path | None = setting_field(None, Subject.QUERY_LOG)
     """Folder of the query log, <node id>.jsonl, which has a line for each statement and data
     request. While it cannot be written, the server refuses them. Default: no query log."""
@@ -248,6 +256,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_auth_file = field_validator("auth_file")(check_auth_file)
     _check_oidc_file = field_validator("oidc_file")(check_oidc_file)
     _check_file_mode = field_validator("query_log_file_mode")(check_file_mode)
+    _check_oidc_ca = field_validator("oidc_ca")(check_authorities)
+    _check_oidc_proxy = field_validator("oidc_proxy")(check_proxy)
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,7 @@ __all__ = [
     "check_api_key",
     "check_auth",
     "check_auth_file",
+    "check_authorities",
     "check_backup_targets",
     "check_file_mode",
     "check_hosts",
@@ -33,6 +35,7 @@ __all__ = [
     "check_key_file",
     "check_networks",
     "check_node_id",
+    "check_proxy",
     "check_root_path",
     "check_secret",
     "check_urls",
@@ -186,6 +189,32 @@ def check_address(value: str | None) -> str | None:
     if value is not None:
         parse_address(value)
     return value
+
+
+def check_authorities(path: Path | None) -> Path | None:
+    try:
+        if path is not None:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+    except ssl.SSLError:
+        raise ValueError(f"cannot read {path}: it must hold certificates in PEM format") from None
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {str(error.strerror).lower()}") from None
+    return path
+
+
+def check_proxy(url: SecretStr | None) -> SecretStr | None:
+    """The error does not quote the URL, which may have a password."""
+    if url is None:
+        return None
+    text = url.get_secret_value().strip()
+    pattern = r"https?://([^\s/?#]+@)?([\w.-]+|\[[0-9a-fA-F:]+\])(:(?P<port>\d+))?/?"
+    parts = re.fullmatch(pattern, text, re.ASCII)
+    if parts is None or not 0 < int(parts["port"] or 80) < 1 << 16:
+        raise ValueError(
+            "must be http://host:port or https://host:port; "
+            "percent-encode a name:password@ before the host"
+        )
+    return SecretStr(text)
 
 
 def check_secret(value: SecretStr | None) -> SecretStr | None:

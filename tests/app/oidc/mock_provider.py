@@ -59,15 +59,16 @@ class MockProvider:
 
 
 @asynccontextmanager
-async def on_loopback():
+async def on_loopback(tls=None):
     async def respond(reader, writer):
         with suppress(asyncio.IncompleteReadError, ConnectionError):
             path = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode()
             writer.write(b"HTTP/1.0 %d -\r\n\r\n%b" % provider.respond(path))
         writer.close()
 
-    async with await asyncio.start_server(respond, "127.0.0.1") as server:
-        provider = MockProvider(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+    async with await asyncio.start_server(respond, "127.0.0.1", ssl=tls) as server:
+        scheme = "https" if tls else "http"
+        provider = MockProvider(f"{scheme}://127.0.0.1:{server.sockets[0].getsockname()[1]}")
         yield provider
 
 

@@ -33,6 +33,7 @@ _PLAIN_WIDTH: Final = 100
 _BOLT_PORT: Final = 7687
 """The default port of Neo4j's drivers."""
 _FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
+_INHERITED: Final = (*_FIRST_USER, "KOTOBA_OIDC_CA", "KOTOBA_OIDC_PROXY")
 """The variables that the servers inherit."""
 
 
@@ -64,7 +65,7 @@ def dev(
             folder=data_dir,
             options=settings,
             bolt_port=bolt_port,
-            variables={name: os.environ[name] for name in _FIRST_USER if name in os.environ},
+            variables={name: os.environ[name] for name in _INHERITED if name in os.environ},
         ) as cluster:
             console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
             startup = StartupWatch(cluster, console.print)
