@@ -65,6 +65,7 @@ nav:
       - operate/users.md
       - operate/read-privileges.md
       - operate/single-sign-on.md
+      - operate/identity-providers.md
       - operate/tls.md
       - operate/query-log.md
       - operate/monitoring.md

@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 from functools import wraps
+from urllib.parse import urlsplit
 
 import async_solipsism
 import pytest
@@ -16,7 +17,9 @@ from cluster_core.errors import Overloaded, Unavailable
 from kotoba_server.gateway.access import digest_of, identity_provider, rate_limits, tokens
 from kotoba_server.gateway.access.identity_provider import WAITERS_MAX
 from kotoba_server.gateway.problems import TokenRefused
+from kotoba_server.settings.oidc import read_oidc_file
 from tests.app.oidc.mock_provider import MockProvider, signing_on
+from tests.app.oidc.recipes import recipe
 
 
 def in_virtual_time(test):
@@ -177,6 +180,27 @@ async def test_a_configured_endpoint_replaces_the_discovered_one(provider):
     [trusted] = sign_on.providers
     assert trusted.metadata.authorization_endpoint == f"{provider.url}/auth"
     assert trusted.browser_origins() == {provider.url, "https://tokens.example"}
+
+
+@pytest.mark.parametrize(
+    ("name", "claims", "roles"),
+    [
+        ("Keycloak", {"aud": "kotoba", "preferred_username": "a", "groups": ["/dba"]}, ["admin"]),
+        ("Entra ID", {"aud": "CLIENT_ID", "roles": ["analysts"], "hasgroups": True}, ["reader"]),
+        ("Okta", {"aud": "kotoba", "groups": ["Everyone", "analysts"]}, ["reader"]),
+        ("Google", {"aud": "CLIENT_ID", "email": "a@DOMAIN", "hd": "DOMAIN"}, ["reader"]),
+        ("Google", {"aud": "CLIENT_ID", "email": "a@elsewhere.example"}, []),
+        ("Cognito", {"aud": None, "client_id": "CLIENT_ID", "cognito:groups": ["dba"]}, ["admin"]),
+    ],
+)
+@in_virtual_time
+async def test_each_recipe_gives_roles_to_a_mock_token(provider, tmp_path, name, claims, roles):
+    (path := tmp_path / "oidc.conf").write_text(recipe(name))
+    [settings] = read_oidc_file(path)
+    discovery = urlsplit(settings.well_known_discovery_uri).path
+    provider.documents[discovery] = provider.documents["/metadata"]
+    async with signing_on([settings], provider.http_get, lambda: 0) as sign_on:
+        assert list((await verify(sign_on, provider.token(**claims))).login.token.names) == roles
 
 
 def trusting_file(provider, path):
