@@ -14,10 +14,12 @@ import signal
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from time import monotonic
 from typing import Final
 
 from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.workers.child import Child
 from cluster_core.cypher.sizes import require_room
@@ -30,8 +32,15 @@ __all__ = ["PluginProcess"]
 log = logging.getLogger("kotoba.plugins")
 
 _MAIN: Final = "kotoba_server.plugins.worker.main"
-_MEASURING_INTERVAL_S: Final = 0.05
+_IDLE_INTERVAL_S: Final = 0.05
+_BUSY_INTERVAL_S: Final = 0.01
+"""Between measurements during a call. In this time, a thread touches some tens of MiB."""
+_LISTING_INTERVAL_S: Final = 0.25
+"""Between searches for the processes that a plugin has started."""
+_DESCENDANT_FACTOR: Final = 2
+"""Each of those may use this multiple of the limit, since a fork has its parent's pages too."""
 _LAST_WORDS_S: Final = 2.0
+_LAST_GROWTH_BYTES: Final = 64 << 20
 _OUTPUT_BYTES: Final = 4_096
 _LINE_S: Final = 0.001
 """The pause for each logged line. A plugin that prints without end slows only itself."""
@@ -48,6 +57,8 @@ class PluginProcess:
         self._ended, self._turn = asyncio.Event(), asyncio.Lock()
         self._is_stopping, self._replied_at = False, monotonic()
         self._reason = self._last_output = ""
+        self._descendants: list[Path] = []
+        self._listed_at = monotonic()
 
     async def connect(self) -> None:
         self._reader, self._writer = await asyncio.open_unix_connection(sock=self._child.socket)
@@ -114,11 +125,11 @@ class PluginProcess:
         try:
             while self.is_alive:
                 self._measure()
-                await asyncio.sleep(_MEASURING_INTERVAL_S)
-            if self._child.poll() is not None:
-                self._child.kill()  # Its own children would keep the output open.
+                self._measure_descendants()
+                await asyncio.sleep(_BUSY_INTERVAL_S if self._turn.locked() else _IDLE_INTERVAL_S)
+            await self._wait_for_exit()
+            self._child.kill()  # Its own children would keep the output open.
             await asyncio.wait([logging_output], timeout=_LAST_WORDS_S)
-            self._child.kill()
             await asyncio.to_thread(self._child.wait)  # Freeing gigabytes takes a while.
         finally:
             logging_output.cancel()
@@ -126,6 +137,28 @@ class PluginProcess:
             self._writer.transport.abort()
             self._reservation.release()
             self._ended.set()
+
+    async def _wait_for_exit(self) -> None:
+        """Give the worker time to print its stack, unless it ignores the signal and grows."""
+        end_s, bytes_max = monotonic() + _LAST_WORDS_S, self._group_bytes() + _LAST_GROWTH_BYTES
+        while self._child.poll() is None:
+            if monotonic() > end_s or self._group_bytes() > bytes_max:
+                return
+            await asyncio.sleep(_BUSY_INTERVAL_S)
+
+    def _group_bytes(self) -> int:
+        return self._child.resident_bytes() + sum(map(resident_bytes, self._descendants))
+
+    def _measure_descendants(self) -> None:
+        if monotonic() - self._listed_at >= _LISTING_INTERVAL_S:
+            self._descendants = [Path(f"/proc/{pid}/statm") for pid in self._child.descendants()]
+            self._listed_at = monotonic()
+        limit = _DESCENDANT_FACTOR * self._load.memory_bytes_max
+        if any(resident_bytes(statm) > limit for statm in self._descendants):
+            self.stop(
+                f"a process that it has started needs more than {limit >> 20:,} MiB "
+                f"({_DESCENDANT_FACTOR} times --plugin-memory-bytes-max)"
+            )
 
     def _measure(self) -> None:
         if (size := self._child.resident_bytes()) > self._load.memory_bytes_max:

@@ -66,6 +66,16 @@ class Child(subprocess.Popen[bytes]):
     def resident_bytes(self) -> int:
         return resident_bytes(self._statm)
 
+    def descendants(self) -> list[int]:
+        """Return the other processes of the child's group. Only Linux can tell."""
+        found = []
+        with suppress(OSError):
+            for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+                with suppress(OSError):  # it has ended
+                    if pid != self.pid and os.getpgid(pid) == self.pid:
+                        found.append(pid)
+        return found
+
     def is_runnable(self) -> bool:
         """Return True if the child is running or waits for a core. Only Linux can tell."""
         with suppress(OSError):
@@ -117,17 +127,17 @@ def _detach(descriptor: int, null: int) -> None:
 
 
 @contextmanager
-def data_limit(allowance_bytes: int) -> Iterator[None]:
-    """In the child, make allocations fail at twice the allowance.
+def data_limit(limit_bytes: int) -> Iterator[None]:
+    """In the child and the processes that it starts, make allocations fail beyond a limit.
 
-    This stops code that outruns the measurement of resident memory. It cannot be the only limit,
-    because ``RLIMIT_DATA`` counts untouched pages too, up to half of a buffer that doubles.
+    This stops code that outruns the measurement of resident memory. It must be the higher limit,
+    because ``RLIMIT_DATA`` counts untouched pages too: of buffers, stacks and private file maps.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     try:
-        if soft == resource.RLIM_INFINITY or soft > 2 * allowance_bytes:
+        if soft == resource.RLIM_INFINITY or soft > limit_bytes:
             with suppress(ValueError, OSError):  # the system has no such limit
-                resource.setrlimit(resource.RLIMIT_DATA, (2 * allowance_bytes, hard))
+                resource.setrlimit(resource.RLIMIT_DATA, (limit_bytes, hard))
         yield
     finally:
         with suppress(ValueError, OSError):

@@ -74,7 +74,7 @@ def _within(allowance_bytes: int, work: Callable[[], bytes]) -> bytes:
 
     is_working = True
     signal.signal(signal.SIGVTALRM, measure)
-    with data_limit(allowance_bytes):
+    with data_limit(2 * allowance_bytes):  # half of a buffer that doubles is untouched
         try:
             signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
             return work()

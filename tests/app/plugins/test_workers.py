@@ -57,12 +57,35 @@ async def test_a_leak_ends_at_the_limit_and_returns_its_memory(options, setting)
         assert await column(server, "RETURN lab.same(1)") == [1]
 
 
+@pytest.mark.slow
+async def test_memory_that_is_only_reserved_does_not_count():
+    async with lab_server(worker_mib=128) as server:
+        assert await column(server, "RETURN lab.reserve(512)") == [0]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        ("hoard(512)", "it needs more than 96 MiB"),
+        ("hoard(512, true)", "it needs more than 96 MiB"),
+        ("hoard_in_child(512)", "a process that it has started needs more than 192 MiB"),
+    ],
+)
+async def test_a_single_allocation_is_stopped_wherever_it_happens(call, message):
+    async with lab_server(worker_mib=96) as server:
+        with pytest.raises(ProcedureCallFailed, match=f"{message} .*--plugin-memory-bytes-max"):
+            await column(server, f"RETURN lab.{call}")
+        assert await column(server, "RETURN lab.same(1)") == [1]
+
+
 @pytest.mark.full
 async def test_an_exit_a_huge_allocation_and_a_huge_result_are_errors():
     async with lab_server() as server:
         for expression, message in (
             ("os._exit(7)", "exit code 7"),
-            ("bytes(1 << 31)", "more than 512 MiB"),
+            ("bytes(1 << 35)", "more than 512 MiB"),
+            ("mmap.mmap(-1, 1 << 35, mmap.MAP_PRIVATE)", "OSError.*--plugin-memory-bytes-max"),
             ("[bytes(40 << 20)]", "a value may have at most"),
             ("[None] * 1_100_000", f"{line_of('wrong')}: .*1048576 items"),
         ):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import inspect
 import sys
 import traceback
@@ -69,6 +70,8 @@ class PluginLoader(MetaPathFinder, Loader):
         if isinstance(error, SyntaxError) and str(error.filename).startswith(self._root):
             location, text = self._location(str(error.filename), error.lineno or 1), error.msg
         reason = f"{type(error).__name__}: {text[:_REASON_CHARACTERS_MAX]}".removesuffix(": ")
+        if _is_failed_reservation(error):
+            reason += " (--plugin-memory-bytes-max also limits reserved memory)"
         reason = reason.encode(errors="backslashreplace").decode()
         return Failed(reason, location or default_location, isinstance(error, MemoryError))
 
@@ -81,3 +84,9 @@ class PluginLoader(MetaPathFinder, Loader):
 
     def _location(self, path: str, line: int) -> str:
         return f"{path.removeprefix(self._root)}, line {line}"
+
+
+def _is_failed_reservation(error: BaseException) -> bool:
+    if isinstance(error, OSError):
+        return error.errno == errno.ENOMEM
+    return isinstance(error, RuntimeError) and str(error) == "can't start new thread"

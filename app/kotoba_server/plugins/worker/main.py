@@ -29,6 +29,8 @@ __all__ = ["serve"]
 
 _NICENESS: Final = 5
 """On a core that it shares with the server, a plugin gets a quarter of the time."""
+_RESERVED_FACTOR: Final = 32
+"""Libraries reserve many times the memory that they use. The server measures what they use."""
 _PAGE_ROWS: Final = 1_000
 _PAGE_S: Final = 0.02
 """A slow generator runs only this far ahead of a statement, which may have a ``LIMIT``."""
@@ -41,7 +43,7 @@ def serve(descriptor: int) -> None:
     with suppress(OSError):
         os.nice(_NICENESS)
     session = _Session(server)
-    with data_limit(session.memory_bytes_max):
+    with data_limit(_RESERVED_FACTOR * session.memory_bytes_max):
         session.send(session.loader.load())
         session.serve(None)
 

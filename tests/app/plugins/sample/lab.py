@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import ctypes
 import itertools
+import mmap
 import multiprocessing
 import os
 import resource
+import signal
 import subprocess
+import sys
+import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -79,6 +84,31 @@ def spin() -> int:
 @function
 def leak() -> int:
     return len([time.sleep(0.02) or b"x" * (2 << 20) for _ in itertools.count()])  # leaks
+
+
+@function
+def reserve(mib: int) -> int:
+    """Reserves that much for stacks, for a file and in another program."""
+    threading.stack_size(8 << 20)
+    for _ in range(mib // 8):
+        threading.Thread(target=time.sleep, args=[90]).start()
+    with tempfile.TemporaryFile() as file:
+        file.truncate(mib << 20)
+        weights = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
+    return weights[0] + subprocess.call([sys.executable, "-Sc", f"bytes({mib} << 20)"])
+
+
+@function
+def hoard(mib: int, ignores_signal: bool = False) -> int:
+    if ignores_signal:
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+    kept.append(b"x" * (mib << 20))
+    return time.sleep(90)
+
+
+@function
+def hoard_in_child(mib: int) -> int:
+    return os.wait()[1] if os.fork() else hoard(mib)
 
 
 @function
