@@ -6,6 +6,7 @@ import pytest
 
 from kotoba_server.plugins.protocol import LoadFailed
 from kotoba_server.plugins.startup import Plugins
+from kotoba_server.plugins.worker.importer import SourceImporter
 from kotoba_server.plugins.worker.loader import PluginLoader
 
 HEADER = "from kotoba_plugin import *\n"
@@ -21,10 +22,11 @@ def load(tmp_path, monkeypatch):
         return PluginLoader(Plugins(tmp_path, 0)._load).load()
 
     monkeypatch.setattr(sys, "meta_path", sys.meta_path.copy())
+    monkeypatch.setattr(sys, "path", sys.path.copy())
     before = set(sys.modules)
     yield load
     for name in sys.modules.keys() - before:
-        if isinstance(sys.modules[name].__loader__, PluginLoader):
+        if isinstance(sys.modules[name].__loader__, SourceImporter):
             del sys.modules[name]
 
 

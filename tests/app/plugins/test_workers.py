@@ -160,3 +160,28 @@ async def test_a_new_worker_runs_the_code_of_the_startup_or_says_why_not(tmp_pat
                 await column(server, "RETURN acme.run(1)")
         model.touch()
         assert await column(server, "RETURN acme.run(0)") == [0]
+
+
+POOLS = """
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
+from _shared import FACTOR
+from kotoba_plugin import function
+
+@function
+def scale(item: dict, methods: list[str]) -> int:
+    if not methods:
+        return FACTOR * item["x"]
+    with ProcessPoolExecutor(1, get_context(methods[0])) as pool:
+        return pool.submit(scale, item, methods[1:]).result()
+"""
+
+
+@pytest.mark.full
+async def test_process_pools_run_the_code_of_the_startup(tmp_path):
+    (tmp_path / "acme.py").write_text(POOLS)
+    (tmp_path / "_shared.py").write_text("FACTOR = 3")
+    async with lab_server(tmp_path) as server:
+        (tmp_path / "_shared.py").write_text("FACTOR = 4")
+        for methods in ["fork"], ["forkserver"], ["spawn", "spawn"]:
+            assert await column(server, f"RETURN acme.scale({{x: 2}}, {methods})") == [6]

@@ -4,36 +4,32 @@ from __future__ import annotations
 
 import errno
 import inspect
-import sys
 import traceback
 from collections.abc import Iterable
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
-from importlib.machinery import ModuleSpec
-from types import FrameType, ModuleType
+from types import FrameType
 from typing import Final
 
 from kotoba_server.plugins.protocol import Failed, Load, Loaded
+from kotoba_server.plugins.worker.importer import PREFIX, SourceImporter
 from kotoba_server.plugins.worker.routines import Routine
 
 __all__ = ["PluginLoader"]
 
-_PREFIX: Final = "kotoba_plugin_"
-"""Precedes the module name of a plugin, so that ``networkx.py`` can import ``networkx``."""
 _REASON_CHARACTERS_MAX: Final = 1_000
 
 
-class PluginLoader(MetaPathFinder, Loader):
+class PluginLoader:
     def __init__(self, request: Load) -> None:
         self._root, self._sources = f"{request.folder}/", request.sources
         self.routines: Final[dict[str, Routine]] = {}
 
     def load(self) -> Loaded | Failed:
-        sys.meta_path.append(self)
+        SourceImporter(self._root, self._sources).install()
         for file in (file for file in self._sources if not file.startswith("_")):
             namespace, location, known = file.removesuffix(".py"), file, len(self.routines)
             try:
-                for key, body in list(vars(import_module(_PREFIX + namespace)).items()):
+                for key, body in list(vars(import_module(PREFIX + namespace)).items()):
                     if inspect.getattr_static(body, "_kotoba_mode", None):
                         code, name = inspect.unwrap(body).__code__, f"{namespace}.{key}"
                         location = self._location(code.co_filename, code.co_firstlineno)
@@ -43,20 +39,6 @@ class PluginLoader(MetaPathFinder, Loader):
             if len(self.routines) == known:
                 print(f"{file} has no @function or @procedure")
         return Loaded([routine.declaration for routine in self.routines.values()])
-
-    def find_spec(self, fullname: str, path: object, target: object = None) -> ModuleSpec | None:
-        stem = fullname.removeprefix(_PREFIX).replace(".", "/")
-        is_package = any(file.startswith(f"{stem}/") for file in self._sources)
-        file = f"{stem}/__init__.py" if is_package else f"{stem}.py"
-        if fullname.startswith((_PREFIX, "_")) and (is_package or file in self._sources):
-            return ModuleSpec(fullname, self, loader_state=file, is_package=is_package)
-        return None
-
-    def exec_module(self, module: ModuleType) -> None:
-        assert module.__spec__ is not None
-        file = module.__spec__.loader_state
-        path = module.__file__ = self._root + file
-        exec(compile(self._sources.get(file, b""), path, "exec", dont_inherit=True), vars(module))
 
     def failure(self, error: BaseException, default_location: str) -> Failed:
         """Describe an error, and log its frames. Its text may quote values, and is not logged."""
