@@ -187,6 +187,9 @@ def _dev(
     plugin_memory_bytes_max: Annotated[
         int | None, typer.Option(help="Memory of each process that runs plugins.")
     ] = None,
+    plugin_variables: Annotated[
+        str, typer.Option(help="Comma-separated cloud variables that plugins get.")
+    ] = "",
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
@@ -210,6 +213,8 @@ def _dev(
         settings["plugins_dir"] = plugins_dir.absolute()
     if plugin_memory_bytes_max is not None:
         settings["plugin_memory_bytes_max"] = plugin_memory_bytes_max
+    if plugin_variables:
+        settings["plugin_variables"] = plugin_variables
     dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
 
 

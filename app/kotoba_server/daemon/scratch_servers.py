@@ -99,12 +99,19 @@ async def _register_plugins(folder: str) -> None:
     from kotoba_server.plugins.protocol import LoadFailed
     from kotoba_server.plugins.startup import Plugins
     from kotoba_server.settings import NodeSettings
+    from kotoba_server.settings.values import check_plugin_variables, split_list
 
+    names = split_list(os.environ.get("KOTOBA_PLUGIN_VARIABLES", ""))
+    assert isinstance(names, tuple)
+    try:
+        variables = check_plugin_variables(names)
+    except ValueError as error:
+        sys.exit(f"KOTOBA_PLUGIN_VARIABLES: {error}")
     default = NodeSettings.model_fields["plugin_memory_bytes_max"].default
     limit = int(os.environ.get("KOTOBA_PLUGIN_MEMORY_BYTES_MAX") or default)
     logging.getLogger("kotoba.plugins").setLevel(logging.WARNING)  # A failed test shows prints.
     try:
-        await Plugins(Path(folder), limit).register(MemoryBudget())
+        await Plugins(Path(folder), limit, variables).register(MemoryBudget())
     except LoadFailed as error:
         sys.exit(f"KOTOBA_PLUGINS_DIR: {error}")
 

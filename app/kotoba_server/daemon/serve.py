@@ -264,7 +264,9 @@ def _plugins(settings: NodeSettings) -> Plugins | None:
         return None
     from kotoba_server.plugins.startup import Plugins
 
-    return Plugins(settings.plugins_dir, settings.plugin_memory_bytes_max)
+    return Plugins(
+        settings.plugins_dir, settings.plugin_memory_bytes_max, settings.plugin_variables
+    )
 
 
 def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:

@@ -53,7 +53,9 @@ class PluginProcess:
         self._load, self._memory, self._reservation = load, memory, memory.reserve("plugins")
         self._output, theirs = socket.socketpair()
         with theirs:
-            self._child = Child(_MAIN, runs_site_hooks=True, output=theirs.fileno())
+            self._child = Child(
+                _MAIN, runs_site_hooks=True, output=theirs.fileno(), variables=load.variables
+            )
         self._ended, self._turn = asyncio.Event(), asyncio.Lock()
         self._is_stopping, self._replied_at = False, monotonic()
         self._reason = self._last_output = ""

@@ -53,6 +53,8 @@ class Load(_Message):
     sources: dict[str, bytes]
     """By relative path, as they were at startup. So all workers of a server run the same code."""
     memory_bytes_max: int
+    variables: tuple[str, ...] = ()
+    """The patterns of ``--plugin-variables``."""
 
 
 class Start(_Message):

@@ -21,12 +21,14 @@ __all__ = ["Plugins"]
 class Plugins:
     """The files of a folder, as they are now. Raises LoadFailed."""
 
-    def __init__(self, folder: Path, memory_bytes_max: int) -> None:
+    def __init__(
+        self, folder: Path, memory_bytes_max: int, variables: tuple[str, ...] = ()
+    ) -> None:
         try:
             sources = {str(path.relative_to(folder)): _source(path) for path in _files(folder)}
         except OSError as error:
             raise LoadFailed(f"cannot read {error.filename}: {error.strerror}") from None
-        self._load = Load(str(folder.absolute()), sources, memory_bytes_max)
+        self._load = Load(str(folder.absolute()), sources, memory_bytes_max, variables)
         self.fingerprint = sha256(msgpack.encode(sources)).hexdigest() if sources else ""
 
     async def register(self, memory: MemoryBudget) -> list[str]:

@@ -43,6 +43,7 @@ from kotoba_server.settings.values import (
     check_networks,
     check_node_id,
     check_origins,
+    check_plugin_variables,
     check_proxy,
     check_root_path,
     check_secret,
@@ -66,6 +67,7 @@ _LISTS: Final = (
     "trusted_proxies",
     "backup_targets",
     "primary_addresses",
+    "plugin_variables",
     "import_hosts",
     "import_mirrors",
     "neo4j_behaviours",
@@ -210,6 +212,9 @@ class _ProcessSettings(BaseSettings):
     plugin_memory_bytes_max: int = setting_field(512 << 20, Subject.PLUGINS, ge=64 << 20)
     """Memory of each of the up to four processes that run plugins. What they use counts against
     --memory-bytes-max."""
+    plugin_variables: TextList = setting_field((), Subject.PLUGINS)
+    """Comma-separated environment variables that plugins get although they begin with `AWS_`,
+    `AZURE_`, `GOOGLE_` or `OTEL_`. A name may end with `*`."""
     primary_addresses: TextList = setting_field((), Subject.STANDBY)
     """Comma-separated URLs of the servers of the other cluster: the primary of this one, now or
     after a switchover. No other URL is ever contacted."""
@@ -249,6 +254,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_origins = field_validator("allowed_origins")(check_origins)
     _check_root_path = field_validator("root_path")(check_root_path)
     _check_proxies = field_validator("trusted_proxies")(check_networks)
+    _check_plugin_variables = field_validator("plugin_variables")(check_plugin_variables)
     _check_secrets = field_validator(*_SECRETS)(check_secret)
     _check_key_files = field_validator("admin_key_file", "primary_key_file")(check_key_file)
     _check_admin_key = field_validator("admin_key")(check_api_key)

@@ -35,6 +35,7 @@ __all__ = [
     "check_key_file",
     "check_networks",
     "check_node_id",
+    "check_plugin_variables",
     "check_proxy",
     "check_root_path",
     "check_secret",
@@ -169,6 +170,15 @@ def check_file_mode(mode: str | None) -> str | None:
     if mode is not None and not re.fullmatch("0?6[046][046]", mode):
         raise ValueError(f"{mode!r} is not an octal mode such as 0600, 0640 or 0644")
     return mode
+
+
+def check_plugin_variables(value: tuple[str, ...]) -> tuple[str, ...]:
+    for name in value:
+        if not name.removesuffix("*").isidentifier():  # It may hold a secret, so it is not quoted.
+            raise ValueError("must be names without values, like GOOGLE_API_KEY or AWS_*")
+        if name.upper().startswith("KOTOBA_"):
+            raise ValueError(f"plugins get no KOTOBA_ variables, so give {name} another name")
+    return value
 
 
 def check_hosts(value: tuple[str, ...]) -> tuple[str, ...]:

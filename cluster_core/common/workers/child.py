@@ -16,8 +16,9 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -26,8 +27,10 @@ from cluster_core.common.resources.resident import resident_bytes
 
 __all__ = ["Child", "attach", "data_limit"]
 
-_WITHHELD: Final = ("KOTOBA_", "AWS_", "AZURE_", "GOOGLE_", "OTEL_", "NOTIFY_SOCKET")
-"""The variables that may hold the server's secrets, or speak for it."""
+_SERVER_ONLY: Final = ("KOTOBA_", "NOTIFY_SOCKET")
+"""The variables that hold the server's secrets, or speak for it."""
+_WITHHELD: Final = ("AWS_", "AZURE_", "GOOGLE_", "OTEL_")
+"""Those that may hold its credentials for other services."""
 _DEFAULTS: Final = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "PYTHONUNBUFFERED": "1"}
 _SHUTDOWN: Final = (signal.SIGINT, signal.SIGTERM)
 
@@ -36,13 +39,18 @@ class Child(subprocess.Popen[bytes]):
     """Runs ``module.serve(descriptor)``, and finds modules where this process does.
 
     The caller must close ``socket``. Unlike a pipe, that can time out in both directions.
+    ``variables`` are patterns for the withheld variables that the child gets nevertheless.
     """
 
     def __init__(
-        self, module: str, *, runs_site_hooks: bool = False, output: int | None = None
+        self,
+        module: str,
+        *,
+        runs_site_hooks: bool = False,
+        output: int | None = None,
+        variables: Sequence[str] = (),
     ) -> None:
         folders = [str(Path(__file__).parents[3]), *filter(os.path.isabs, map(str, sys.path))]
-        kept = {key: os.environ[key] for key in os.environ if not key.upper().startswith(_WITHHELD)}
         self._is_killed = False
         self.socket, theirs = socket.socketpair()
         with theirs:
@@ -54,7 +62,7 @@ class Child(subprocess.Popen[bytes]):
                     stdin=subprocess.PIPE,
                     stdout=output,
                     stderr=output,
-                    env=_DEFAULTS | kept,
+                    env=_environment(variables),
                     pass_fds=[theirs.fileno()],
                     process_group=0,
                 )
@@ -96,6 +104,15 @@ class Child(subprocess.Popen[bytes]):
         with self:
             self.kill()
         return self.wait()
+
+
+def _environment(patterns: Sequence[str]) -> dict[str, str]:
+    def is_passed(name: str) -> bool:
+        if name.upper().startswith(_WITHHELD):
+            return any(fnmatchcase(name, pattern) for pattern in patterns)
+        return not name.upper().startswith(_SERVER_ONLY)
+
+    return _DEFAULTS | {name: value for name, value in os.environ.items() if is_passed(name)}
 
 
 def attach(descriptor: int) -> socket.socket:

@@ -19,7 +19,7 @@ def line_of(comment):
 
 
 @asynccontextmanager
-async def lab_server(folder=SAMPLE, worker_mib=512, **settings):
+async def lab_server(folder=SAMPLE, worker_mib=512, variables=(), **settings):
     config = ClusterConfig(partition_count=1, limits=LimitConfig(timeout_ms=60_000), **settings)
     with (
         patch.dict(PROCEDURES),
@@ -27,7 +27,7 @@ async def lab_server(folder=SAMPLE, worker_mib=512, **settings):
         patch.object(engine, "_programs", engine._ProgramCache()),
     ):
         async with single_node(config) as server:
-            await Plugins(folder, worker_mib << 20).register(server.memory)
+            await Plugins(folder, worker_mib << 20, variables).register(server.memory)
             yield server
 
 
