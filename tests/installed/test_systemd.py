@@ -6,6 +6,7 @@ running in a healthy cluster, and all but the last leave it that way.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import Final
 
@@ -28,6 +29,12 @@ READY: Final = f"curl --silent --fail --cacert certs/ca.crt https://{HOSTS[0]}:8
 WEIGHT: Final = """kotoba cypher 'MATCH (s:Stone) WHERE s.name =~ "gr.*" RETURN s.weight'"""
 LONG_MATCH: Final = """kotoba cypher 'RETURN apoc.text.repeat("a", 5000) =~ "(?=a).*" AS found'"""
 """Only the worker process backtracks over so long a text."""
+PLUGIN: Final = (
+    "import mmap, os, kotoba_plugin",
+    "code = mmap.mmap(-1, 4096, prot=mmap.PROT_WRITE | mmap.PROT_EXEC)",
+    "@kotoba_plugin.function",
+    "def pid() -> int: return os.getpid()",
+)
 
 
 @pytest.fixture(scope="module")
@@ -90,6 +97,17 @@ def test_the_service_is_unprivileged_and_writes_only_its_data(shell: Shell) -> N
         assert "Read-only" in shell.run(f"nsenter --target {node} --mount touch {folder}/mine")
     assert shell.do("find /var/lib/kotoba -perm /077 -o ! -user kotoba") == ""
     assert "true" in shell.do(LONG_MATCH).lower()
+
+
+def test_a_plugin_may_generate_code_and_its_worker_may_be_killed(shell: Shell) -> None:
+    folder, call = "/opt/kotoba/plugins", "kotoba cypher 'RETURN jit.pid()'"
+    shell.do(f"mkdir {folder} && printf '%s\\n' {shlex.join(PLUGIN)} >{folder}/jit.py")
+    shell.do(f"echo KOTOBA_PLUGINS_DIR={folder} >>{SETTINGS} && {RESTART}")
+    server = shown(shell, "MainPID")
+    shell.do(f"kill -9 $({call} | grep -Ex '[0-9]+')")
+    shell.do_until(call)
+    assert (shown(shell, "MainPID"), shown(shell, "OOMPolicy")) == (server, "continue")
+    shell.do(f"sed -i /PLUGINS_DIR/d {SETTINGS} && {RESTART}")
 
 
 def test_a_restart_is_graceful_and_returns_when_the_server_is_ready(shell: Shell) -> None:
