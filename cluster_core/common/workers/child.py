@@ -124,8 +124,7 @@ def attach(descriptor: int) -> socket.socket:
     fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
     fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
     os.dup2(null, 0)
-    with suppress(OSError):
-        Path("/proc/self/oom_score_adj").write_text("1000")  # the kernel then spares the server
+    _raise_oom_score()
     os.set_inheritable(descriptor, False)
     os.register_at_fork(
         before=partial(signal.pthread_sigmask, signal.SIG_BLOCK, _SHUTDOWN),
@@ -133,6 +132,19 @@ def attach(descriptor: int) -> socket.socket:
         after_in_child=partial(_detach, descriptor, null),
     )
     return socket.socket(fileno=descriptor)
+
+
+def _raise_oom_score(root: Path = Path("/")) -> None:
+    """Become the OOM killer's first victim, so that it spares the server.
+
+    Where it kills a whole cgroup, as in Kubernetes, that would make the server the first victim.
+    """
+    with suppress(OSError):
+        group = os.fsdecode((root / "proc/self/cgroup").read_bytes()).partition("0::/")[2].strip()
+        if (root / "sys/fs/cgroup" / group / "memory.oom.group").read_text().strip() == "1":
+            return
+    with suppress(OSError):
+        (root / "proc/self/oom_score_adj").write_text("1000")
 
 
 def _detach(descriptor: int, null: int) -> None:
