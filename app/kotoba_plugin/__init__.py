@@ -6,7 +6,7 @@ defaults and docstring give its signature in Cypher.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar, overload
 
@@ -28,7 +28,10 @@ _Body = TypeVar("_Body", bound=Callable[..., object])
 
 
 class _Element:
-    """Gives ``element["name"]`` and ``"name" in element``, as in Neo4j's driver."""
+    """Gives access to the properties, as in Neo4j's driver.
+
+    It has no length and is not iterable, or libraries would take a node for a collection.
+    """
 
     __slots__ = ()
     __iter__ = None  # Python would otherwise iterate with element[0], element[1], ...
@@ -39,6 +42,18 @@ class _Element:
 
     def __contains__(self, key: object) -> bool:
         return key in self.properties
+
+    def get(self, key: str, default: Any = None) -> Any:
+        return self.properties.get(key, default)
+
+    def keys(self) -> KeysView[str]:
+        return self.properties.keys()
+
+    def values(self) -> ValuesView[Any]:
+        return self.properties.values()
+
+    def items(self) -> ItemsView[str, Any]:
+        return self.properties.items()
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,12 +84,45 @@ class Path:
     relationships: tuple[Relationship, ...]
 
 
+class Record(dict[Any, Any]):
+    """The row of :meth:`Result.single`. A column is found by its name or its position."""
+
+    def __missing__(self, key: str | int) -> Any:
+        if isinstance(key, int):
+            return list(self.values())[key]
+        raise KeyError(key)
+
+    def value(self, key: str | int = 0) -> Any:
+        return self[key]
+
+    def data(self) -> dict[str, Any]:
+        return dict(self)
+
+
+class Result(list[dict[str, Any]]):
+    """The rows of a statement: a list of dictionaries, with shortcuts from Neo4j's driver."""
+
+    def single(self, strict: bool = False) -> Record | None:
+        """Return the first row, or None. ``strict`` demands exactly one, or raises ValueError."""
+        if strict and len(self) != 1:
+            raise ValueError(f"expected one row, but the statement returned {len(self)}")
+        return Record(self[0]) if self else None
+
+    def value(self, key: str | int = 0) -> list[Any]:
+        """Return one column."""
+        return [Record(row)[key] for row in self]
+
+    def data(self) -> list[dict[str, Any]]:
+        """Return the rows as a plain list."""
+        return list(self)
+
+
 class Transaction(Protocol):
     """The first argument of a procedure: the caller's transaction, with the caller's privileges."""
 
     def run(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
-    ) -> list[dict[str, Any]]:
+    ) -> Result:
         """Run a statement, and return its rows. Its failure fails the call, even if caught."""
         ...
 

@@ -166,10 +166,10 @@ POOLS = """
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from _shared import FACTOR
-from kotoba_plugin import function
+from kotoba_plugin import Node, function
 
 @function
-def scale(item: dict, methods: list[str]) -> int:
+def scale(item: Node, methods: list[str]) -> int:
     if not methods:
         return FACTOR * item["x"]
     with ProcessPoolExecutor(1, get_context(methods[0])) as pool:
@@ -184,4 +184,6 @@ async def test_process_pools_run_the_code_of_the_startup(tmp_path):
     async with lab_server(tmp_path) as server:
         (tmp_path / "_shared.py").write_text("FACTOR = 4")
         for methods in ["fork"], ["forkserver"], ["spawn", "spawn"]:
-            assert await column(server, f"RETURN acme.scale({{x: 2}}, {methods})") == [6]
+            assert await column(server, f"CREATE (n {{x: 2}}) RETURN acme.scale(n, {methods})") == [
+                6
+            ]

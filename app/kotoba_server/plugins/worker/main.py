@@ -20,6 +20,7 @@ from msgspec import Raw
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.workers.child import attach, data_limit
 from cluster_core.cypher.sizes import bounded, limiting_values
+from kotoba_plugin import Result
 from kotoba_server.plugins import protocol
 from kotoba_server.plugins.protocol import LENGTH, PAGE_BYTES, Close, Failed, Page, Rows, Start
 from kotoba_server.plugins.worker.loader import PluginLoader
@@ -74,9 +75,9 @@ class _Session:
             os._exit(0)
         return decode_request(self._requests.read(*LENGTH.unpack(header)))
 
-    def serve(self, waiting: _Call | None) -> list[dict[str, Any]]:
+    def serve(self, waiting: _Call | None) -> Result:
         """Answer requests until the statement of ``waiting`` has ended, and return its rows."""
-        rows: list[dict[str, Any]] = []
+        rows = Result()
         try:
             while True:
                 request = self._receive()
@@ -131,7 +132,7 @@ class _Call:
 
     def run(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
-    ) -> list[dict[str, Any]]:
+    ) -> Result:
         session = self._session
         is_current = session.running is self and not self.is_closed
         if not is_current or threading.current_thread() is not threading.main_thread():

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set, ValuesView
-from types import MappingProxyType, NoneType
-from typing import Any, Final
+from types import NoneType
+from typing import Any, Final, NoReturn
 
 from msgspec.msgpack import Decoder, Encoder, Ext
 
@@ -21,6 +21,20 @@ from kotoba_server.plugins.protocol import NODE, PATH, RELATIONSHIP, Request
 __all__ = ["decode_request", "encode", "to_cypher", "with_native_times"]
 
 _PLAIN: Final = frozenset((NoneType, bool, float, str, bytes))
+
+
+class _Properties(dict[str, Any]):
+    """A read-only dictionary. Unlike a mapping proxy, it can be pickled and written as JSON."""
+
+    __slots__ = ()
+
+    def _refuse(self, *_arguments: object, **_named: object) -> NoReturn:
+        raise TypeError("properties are read-only: change them with SET, or copy them with dict()")
+
+    __setitem__ = __delitem__ = __ior__ = clear = pop = popitem = setdefault = update = _refuse
+
+    def __reduce__(self) -> tuple[type, tuple[dict[str, Any]]]:
+        return dict, (dict(self),)  # A copy is plain, so a process pool need not import the engine.
 
 
 def to_cypher(value: Any) -> Datum:
@@ -87,10 +101,10 @@ def _to_extension(value: Datum) -> Ext:
 def _from_extension(code: int, data: memoryview) -> object:
     if code == NODE:
         element_id, labels, properties = _decode(data)
-        return Node(element_id, tuple(labels), MappingProxyType(properties))
+        return Node(element_id, tuple(labels), _Properties(properties))
     if code == RELATIONSHIP:
         element_id, type_name, source, target, properties = _decode(data)
-        return Relationship(element_id, type_name, source, target, MappingProxyType(properties))
+        return Relationship(element_id, type_name, source, target, _Properties(properties))
     if code == PATH:
         return Path(*map(tuple, _decode(data)))
     value: Datum = stored.decode_extension(code, data)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import itertools
+import json
 import mmap
 import multiprocessing
 import os
@@ -157,3 +158,13 @@ def lookup(element: Any, key: str) -> list:
 @procedure
 def keywords(tx: Transaction) -> Iterator[Item]:
     yield Item(tx.run("RETURN [$x, $y] AS pair", {"x": 0, "y": 2}, x=1)[0]["pair"])
+
+
+@procedure
+def with_rows(tx: Transaction, statement: str, expression: str) -> Iterator[Item]:
+    yield Item(eval(expression, {"rows": tx.run(statement)}))
+
+
+@function
+def with_element(element: Any, expression: str) -> Any:
+    return eval(expression, {"e": element, "json": json})
