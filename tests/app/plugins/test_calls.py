@@ -16,6 +16,8 @@ VALUES = """[true, -9223372036854775808, 0.1, 1.0 / 0, 'é😀', {a: [1, {b: 2}]
     datetime('2020-10-25T02:30:00.123456789+01:00[Europe/Berlin]'), duration('P1M-2DT0.000000003S'),
     point({x: 1, y: 2}), point({longitude: 1, latitude: 2, height: 3}), a, r, p, [{key: p}]]"""
 ANSWERS = {
+    "RETURN [lab.member(404), lab.member(0), lab.evaluate('HTTPStatus.OK')]": [[404, "red", 200]],
+    """RETURN lab.evaluate('[type("Metres", (float,), {})(1.5)]')""": [[1.5]],
     "CREATE (n {x: 1}) RETURN lab.with_element(n, '[dict(e), json.dumps(e.properties)]')": [
         [{"x": 1}, '{"x": 1}']
     ],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, time, timedelta
+from enum import EnumType
 from functools import reduce
 from operator import or_
 from types import NoneType, UnionType
@@ -43,11 +44,13 @@ _KINDS: Final[dict[object, Kind]] = {
 class _Type:
     """The annotation of an argument or a result. ``subject`` names that in messages."""
 
-    def __init__(self, subject: str, hint: object) -> None:
+    def __init__(self, subject: str, hint: object, *, is_result: bool = False) -> None:
         if hint is None:
             raise TypeError(f"{subject} needs a type annotation")
         members = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
         classes = [get_origin(member) or member for member in members if member is not NoneType]
+        if is_result:
+            classes = [plain for cls in classes for plain in _value_classes(cls)]
         if not classes or not _KINDS.keys() >= set(classes):
             known = ", ".join(getattr(known, "__name__", "") for known in _KINDS)
             raise TypeError(f"{subject} cannot be {inspect.formatannotation(hint)}: use {known}")
@@ -66,6 +69,11 @@ class _Type:
         raise TypeError(f"{self.subject} must be {self.kind}, not {kind_of(value)}")
 
 
+def _value_classes(cls: Any) -> list[Any]:
+    """An enumeration stands for the classes of its values."""
+    return [type(member.value) for member in cls] if issubclass(type(cls), EnumType) else [cls]
+
+
 def _has_native_times(hint: object) -> bool:
     return hint in _NATIVE_TIMES or any(map(_has_native_times, get_args(hint)))
 
@@ -78,7 +86,10 @@ def _outputs(hint: object) -> dict[str, _Type]:
     if not is_iterable or not getattr(record, "_fields", ()):
         raise TypeError("annotate a procedure's result as None, or as Iterator of a NamedTuple")
     hints = get_type_hints(record)
-    return {name: _Type(f"the output `{name}`", hints.get(name)) for name in record._fields}
+    return {
+        name: _Type(f"the output `{name}`", hints.get(name), is_result=True)
+        for name in record._fields
+    }
 
 
 class Routine:
@@ -92,7 +103,7 @@ class Routine:
         if any(parameter.kind > parameter.POSITIONAL_OR_KEYWORD for parameter in parameters):
             raise TypeError(f"{name} cannot have *args, **kwargs or keyword-only arguments")
         if mode == "function":
-            outputs = {"value": _Type("the result", hints.get("return"))}
+            outputs = {"value": _Type("the result", hints.get("return"), is_result=True)}
         elif parameters and hints.get(parameters.pop(0).name, Any) in (Transaction, Any):
             outputs = _outputs(hints.get("return"))
         else:

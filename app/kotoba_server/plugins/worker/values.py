@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set, ValuesView
+from enum import Enum
 from types import NoneType
 from typing import Any, Final, NoReturn
 
@@ -78,6 +79,12 @@ def _from_object(value: object) -> Datum:
             return spatial.Point.from_map(point.to_dict())
         case Link(cid=cid):
             return stored.Link(parse_any_cid(cid))
+        case int() as number:
+            return to_cypher(int(number))
+        case float() as number:
+            return float(number)
+        case Enum() as member:
+            return to_cypher(member.value)
     raise TypeError(f"Cypher has no value of the type {type(value).__name__}")
 
 

@@ -18,11 +18,17 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import date, timedelta
+from enum import Enum
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from kotoba_plugin import Node, Path, Transaction, function, procedure
 
 kept = []
+
+
+class Colour(Enum):
+    RED = "red"
 
 
 class Item(NamedTuple):
@@ -168,3 +174,8 @@ def with_rows(tx: Transaction, statement: str, expression: str) -> Iterator[Item
 @function
 def with_element(element: Any, expression: str) -> Any:
     return eval(expression, {"e": element, "json": json})
+
+
+@function
+def member(code: int) -> HTTPStatus | Colour:
+    return HTTPStatus(code) if code else Colour.RED
