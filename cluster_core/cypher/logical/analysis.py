@@ -287,12 +287,14 @@ def pins_rows(operator: Operator) -> bool:
     return (isinstance(operator, Projection) and operator.has_window) or is_barrier(operator)
 
 
-def is_barrier(operator: Operator) -> bool:
+def is_barrier(operator: Operator, *, may_skip_calls: bool = False) -> bool:
     """Return True if an operator must get exactly the rows that the text gives it.
 
-    It has a write, a procedure, a file, a random function or a guard.
+    It has a write, a procedure, a file, a random function or a guard. A plugin's function may be
+    random, so it counts too. A rule that neither repeats nor merges calls sets ``may_skip_calls``.
     """
-    if not _is_relational(operator):
+    is_function = isinstance(operator, CallProcedure) and operator.procedure.batch_body is not None
+    if not (_is_relational(operator) or (is_function and may_skip_calls)):
         return True
     calls = operator.aggregates if isinstance(operator, Projection) else ()
     expressions = expressions_of(operator)
@@ -300,5 +302,8 @@ def is_barrier(operator: Operator) -> bool:
     return (
         any(isinstance(ALL_AGGREGATES.get(call.name), ProceduralAggregate) for _, call in calls)
         or any(is_random(expression) or has_guard(expression) for expression in expressions)
-        or any(map(is_barrier, (*children(operator), *inner)))
+        or any(
+            is_barrier(child, may_skip_calls=may_skip_calls)
+            for child in (*children(operator), *inner)
+        )
     )

@@ -176,3 +176,33 @@ async def test_a_function_gets_batches_and_can_give_the_key_of_a_lookup(monkeypa
         plan = str((await server.execute_cypher(f"EXPLAIN {lookup}")).plan)
         assert "Seek" in plan
         assert "lab.scale(2)" in plan
+
+
+async def rows_and_calls(server, statement):
+    rows = await column(server, statement)
+    ((calls, _),) = await column(server, "RETURN lab.evaluate('len(kept), kept.clear()')")
+    return rows, calls
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("nodes", [20, 3000])
+async def test_a_function_runs_once_for_each_row_that_needs_it(nodes, patient_statements, subtests):
+    guard = "apoc.util.validatePredicate(n.i < 0, 'negative', [])"
+    cases = {
+        "RETURN lab.noted(n.i) ORDER BY n.i LIMIT 3": ([1, 2, 3], 3),
+        "RETURN lab.noted(7) ORDER BY n.i LIMIT 3": ([7, 7, 7], 3),
+        "RETURN lab.noted(n).i ORDER BY lab.same(n.i) SKIP 2 LIMIT 1": ([3], 1),
+        "WITH n, lab.noted(n.i) AS x WHERE n.i = 2 RETURN x + x": ([4], 1),
+        "RETURN lab.noted(count(*)), n.i AS i ORDER BY i LIMIT 2": ([1, 1], 2),
+        "CALL (n) { RETURN max(lab.noted(n.i)) AS x } RETURN x ORDER BY n.i LIMIT 1": ([1], 1),
+        "RETURN lab.noted(n.i) AS x ORDER BY x LIMIT 1": ([1], nodes),
+        "RETURN count(lab.noted(7))": ([nodes], nodes),
+        f"RETURN lab.noted({guard}) ORDER BY n.i LIMIT 1": ([True], nodes),
+        "WITH n, lab.noted(n.i) AS x SET n.i = n.i + 1 RETURN x ORDER BY n.i LIMIT 1": ([1], nodes),
+    }
+    async with lab_server() as server:
+        await column(server, f"UNWIND range(1, {nodes}) AS i CREATE (:N {{i: i}})")
+        await column(server, "CALL db.resampleOutdatedIndexes()")
+        for rest, expected in cases.items():
+            with subtests.test(rest):
+                assert await rows_and_calls(server, f"MATCH (n:N) {rest}") == expected

@@ -20,7 +20,7 @@ __all__ = ["project_late"]
 def project_late(operators: list[Operator], context: Context) -> list[Operator]:
     for index in reversed(range(len(operators))):  # a value's readers move before it does
         projection = operators[index]
-        if has_one_row(projection) and not is_barrier(projection):
+        if has_one_row(projection) and not is_barrier(projection, may_skip_calls=True):
             _call_late(operators, index)
         if not isinstance(projection, Projection) or projection.distinct:
             continue
@@ -33,7 +33,7 @@ def project_late(operators: list[Operator], context: Context) -> list[Operator]:
             for slot, value in values
             if isinstance(value, Call) or not is_trivial(value, context.info)
         }
-        if not movable or is_barrier(projection):
+        if not movable or is_barrier(projection, may_skip_calls=True):
             continue
         movable.difference_update(
             projection.ties, *(slots_of(key.expression) for key in projection.order)
@@ -63,7 +63,7 @@ def _offsets(slots: set[int], run: list[Operator]) -> dict[int, int]:
             is_crossed = not operator.is_grouping
         else:
             is_crossed = isinstance(operator, Filter) or has_one_row(operator)
-        if not (slots and is_crossed) or is_barrier(operator):
+        if not (slots and is_crossed) or is_barrier(operator, may_skip_calls=True):
             break
         slots = slots - slots_read(operator)
         if _drops_rows(operator):

@@ -179,3 +179,9 @@ def with_element(element: Any, expression: str) -> Any:
 @function
 def member(code: int) -> HTTPStatus | Colour:
     return HTTPStatus(code) if code else Colour.RED
+
+
+@function
+def noted(value: Any) -> Any:
+    kept.append(value)
+    return value
