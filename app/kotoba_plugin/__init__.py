@@ -128,14 +128,19 @@ class Transaction(Protocol):
 
 
 @overload
-def function(body: _Body, /) -> _Body: ...
+def function(body: _Body, /, *, deterministic: bool = False) -> _Body: ...
 @overload
-def function() -> Callable[[_Body], _Body]: ...
-def function(body: _Body | None = None, /) -> _Body | Callable[[_Body], _Body]:
-    """Declare a Cypher function, which computes a value from its arguments alone."""
+def function(*, deterministic: bool = False) -> Callable[[_Body], _Body]: ...
+def function(
+    body: _Body | None = None, /, *, deterministic: bool = False
+) -> _Body | Callable[[_Body], _Body]:
+    """Declare a Cypher function, which computes a value from its arguments.
+
+    If it is ``deterministic``, consecutive calls with the same arguments share one result.
+    """
 
     def declare(declared: _Body) -> _Body:
-        vars(declared)["_kotoba_mode"] = "function"
+        vars(declared).update(_kotoba_mode="function", _kotoba_deterministic=deterministic)
         return declared
 
     return declare if body is None else declare(body)

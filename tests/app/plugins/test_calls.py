@@ -206,3 +206,18 @@ async def test_a_function_runs_once_for_each_row_that_needs_it(nodes, patient_st
         for rest, expected in cases.items():
             with subtests.test(rest):
                 assert await rows_and_calls(server, f"MATCH (n:N) {rest}") == expected
+
+
+@pytest.mark.full
+async def test_a_deterministic_function_runs_again_only_for_other_arguments():
+    cases = {
+        "UNWIND range(1, 3000) AS i RETURN count(lab.described({a: ['text']}))": ([3000], 1),
+        "UNWIND [1, 1, 1.0, true] AS x RETURN lab.described(x)": (["1", "1", "1.0", "True"], 3),
+        "CREATE (n {x: 1}) RETURN lab.described(n)": (["{'x': 1}"], 1),
+        "MATCH (n) SET n.x = 2 RETURN lab.described(n)": (["{'x': 2}"], 1),
+        "CREATE p = (a)-[r:R]->() WITH * UNWIND [1, 2] AS i "
+        f"RETURN count(lab.described({VALUES.replace('$bytes', 'null')}))": ([2], 1),
+    }
+    async with lab_server() as server:
+        for statement, expected in cases.items():
+            assert await rows_and_calls(server, statement) == expected, statement

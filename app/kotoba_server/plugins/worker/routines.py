@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import inspect
+import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, time, timedelta
 from enum import EnumType
-from functools import reduce
+from functools import reduce, wraps
 from operator import or_
 from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
@@ -92,6 +93,20 @@ def _outputs(hint: object) -> dict[str, _Type]:
     }
 
 
+def _reusing_last_result(body: Callable[..., Any]) -> Callable[..., Any]:
+    """Compares pickles: ``==`` equates 1 with 1.0, and copies of a node whose properties differ."""
+    last_key, last_result = b"", None
+
+    @wraps(body)
+    def reusing(*arguments: object) -> object:
+        nonlocal last_key, last_result
+        if (key := pickle.dumps(arguments)) != last_key:
+            last_key, last_result = key, body(*arguments)
+        return last_result
+
+    return reusing
+
+
 class Routine:
     """A decorated function. Raises TypeError if Cypher cannot express its signature."""
 
@@ -115,6 +130,8 @@ class Routine:
             inputs[parameter.name] = argument
             if parameter.default is not parameter.empty:
                 defaults.append(argument.checked(parameter.default))
+        if vars(body).get("_kotoba_deterministic"):
+            body = _reusing_last_result(body)
         self._body, self._inputs, self._outputs = body, [*inputs.values()], [*outputs.values()]
         takes = {key: argument.kind.value for key, argument in inputs.items()}
         gives = {key: output.kind.value for key, output in outputs.items()}

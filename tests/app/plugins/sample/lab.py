@@ -185,3 +185,8 @@ def member(code: int) -> HTTPStatus | Colour:
 def noted(value: Any) -> Any:
     kept.append(value)
     return value
+
+
+@function(deterministic=True)
+def described(value: Any) -> str:
+    return str(noted(dict(value) if isinstance(value, Node) else value))
