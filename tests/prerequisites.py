@@ -29,7 +29,7 @@ PREREQUISITES: Final = {
     "linux": "Linux, for /proc",
     "logrotate": "logrotate",
     "maven": "Maven, and a JDK 21 or newer",
-    "nginx": "nginx",
+    "nginx": "nginx, with its stream module",
     "pods": "a Kubernetes cluster for tests and two images, as in docs/internals/testing.md",
     "prometheus": "Prometheus, with promtool",
     "python3.14": "Python 3.14, as python3.14 on the PATH",

@@ -94,7 +94,7 @@ CLAIMS: Final = (
     Claim("docs/operate/damage.md", "process/test_damaged_files.py", count=1),
     Claim("docs/operate/deployment.md", "test_production.py", under="Use more cores", count=2),
     Claim("docs/operate/deployment.md", "process/test_repartitioning.py", language="console"),
-    Claim("docs/operate/deployment.md", "libraries/test_http_drivers.py", language="nginx"),
+    Claim("docs/operate/deployment.md", "libraries/test_nginx.py", language="nginx"),
     Claim("docs/operate/deployment.md", _SYSTEMD, count=13),
     Claim("docs/operate/disaster-recovery.md", "process/test_recover.py", count=10),
     Claim("docs/operate/docker.md", _CONTAINERS, count=17),
