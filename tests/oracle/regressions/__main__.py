@@ -45,10 +45,10 @@ def main(arguments: list[str] | None = None) -> int:
     measured = drawn("workloads", workloads, options.workloads)
     examine = partial(trials.examine, releases, subject, options.cache, options.samples)
     class_path_of(LTS, with_apoc=True)  # one download for both processes
-    # The schedules spend much of their time waiting, so they run beside the rest.
+    # The statements take about as long as the rest, so each half gets a process.
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        beside = pool.submit(examine, schedules=schedules)
-        findings = examine(cases=cases, workloads=measured)
+        beside = pool.submit(examine, schedules=schedules, workloads=measured)
+        findings = examine(cases=cases)
         findings.update(beside.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"
