@@ -104,7 +104,7 @@ def test_a_plugin_may_generate_code_and_its_worker_may_be_killed(shell: Shell) -
     shell.do(f"mkdir {folder} && printf '%s\\n' {shlex.join(PLUGIN)} >{folder}/jit.py")
     shell.do(f"echo KOTOBA_PLUGINS_DIR={folder} >>{SETTINGS} && {RESTART}")
     server = shown(shell, "MainPID")
-    shell.do(f"kill -9 $({call} | grep -Ex '[0-9]+')")
+    shell.do(f"kill -9 $({call} --format csv 2>/dev/null | tr -cd 0-9)")
     shell.do_until(call)
     assert (shown(shell, "MainPID"), shown(shell, "OOMPolicy")) == (server, "continue")
     shell.do(f"sed -i /PLUGINS_DIR/d {SETTINGS} && {RESTART}")
