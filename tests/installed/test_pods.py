@@ -3,6 +3,9 @@
 All tests share one release, which begins with the previous release's chart and image.
 """
 
+import socket
+from unittest.mock import patch
+
 import neo4j
 import pytest
 from cryptography import x509
@@ -62,14 +65,21 @@ def release(upgraded):
 
 
 def query_through_a_tunnel(release, host, authority):
+    look_up = socket.getaddrinfo
+
+    def resolve(name, *rest, **options):
+        """The driver's own option for a resolver would also change the name that TLS verifies."""
+        assert name in (host, "127.0.0.1")
+        return look_up("127.0.0.1", *rest, **options)
+
     with (
+        patch("socket.getaddrinfo", resolve),
         release.port_forward(7687) as port,
         neo4j.GraphDatabase.driver(
             f"neo4j://{host}:{port}",
             auth=("neo4j", (release.folder / "password").read_text()),
             encrypted=True,
             trusted_certificates=neo4j.TrustCustomCAs(str(release.folder / authority)),
-            resolver=lambda address: [("127.0.0.1", port)] if address == (host, port) else [],
         ) as driver,
     ):
         return driver.execute_query("RETURN 1").records[0][0]
