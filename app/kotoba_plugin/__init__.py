@@ -84,45 +84,12 @@ class Path:
     relationships: tuple[Relationship, ...]
 
 
-class Record(dict[Any, Any]):
-    """The row of :meth:`Result.single`. A column is found by its name or its position."""
-
-    def __missing__(self, key: str | int) -> Any:
-        if isinstance(key, int):
-            return list(self.values())[key]
-        raise KeyError(key)
-
-    def value(self, key: str | int = 0) -> Any:
-        return self[key]
-
-    def data(self) -> dict[str, Any]:
-        return dict(self)
-
-
-class Result(list[dict[str, Any]]):
-    """The rows of a statement: a list of dictionaries, with shortcuts from Neo4j's driver."""
-
-    def single(self, strict: bool = False) -> Record | None:
-        """Return the first row, or None. ``strict`` demands exactly one, or raises ValueError."""
-        if strict and len(self) != 1:
-            raise ValueError(f"expected one row, but the statement returned {len(self)}")
-        return Record(self[0]) if self else None
-
-    def value(self, key: str | int = 0) -> list[Any]:
-        """Return one column."""
-        return [Record(row)[key] for row in self]
-
-    def data(self) -> list[dict[str, Any]]:
-        """Return the rows as a plain list."""
-        return list(self)
-
-
 class Transaction(Protocol):
     """The first argument of a procedure: the caller's transaction, with the caller's privileges."""
 
     def run(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
-    ) -> Result:
+    ) -> list[dict[str, Any]]:
         """Run a statement, and return its rows. Its failure fails the call, even if caught."""
         ...
 

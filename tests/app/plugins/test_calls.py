@@ -26,11 +26,7 @@ ANSWERS = {
     ],
     "CREATE (n {x: 1}) RETURN lab.with_element(n, 'e.values(), e.items()')": [[[1], [["x", 1]]]],
     "CREATE (n) RETURN lab.with_element(n, 'bool(e)')": [True],
-    "CALL lab.with_rows('RETURN 1, 2', 'rows.single().value(), rows.single(True)[1]')": [[1, 2]],
-    "CALL lab.with_rows('RETURN 1 AS a', 'rows.single().data(), rows.data(), rows.value()')": [
-        [{"a": 1}, [{"a": 1}], [1]]
-    ],
-    "CALL lab.with_rows('RETURN 1 LIMIT 0', 'rows.single(), rows == []')": [[None, True]],
+    "CALL lab.with_rows('RETURN 1', 'type(rows) is list and type(rows[0]) is dict')": [True],
     "CALL lab.keywords()": [[1, 2]],
     "CREATE (n {x: 1}) RETURN lab.lookup(n, 'x')": [[1, True, False]],
     "RETURN [lab.scale(2), LAB.Scale(2, 0.5), lab.scale(null)]": [[4.0, 1.0, None]],
@@ -75,7 +71,6 @@ ANSWERS = {
 }
 ERRORS = {
     "CREATE (n) RETURN lab.with_element(n, 'e.properties.update(x=1)')": "properties are read-only",
-    "CALL lab.with_rows('UNWIND [1, 2] AS i RETURN i', 'rows.single(strict=True)')": "returned 2",
     "RETURN lab.evaluate('1 / 0')": f"failed at {line_of('raises')}: ZeroDivisionError: division",
     "RETURN lab.evaluate('exit(3)')": "SystemExit: 3",
     "RETURN lab.evaluate('input()')": line_of("raises"),

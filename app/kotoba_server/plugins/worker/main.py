@@ -20,7 +20,6 @@ from msgspec import Raw
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.workers.child import attach, data_limit
 from cluster_core.cypher.sizes import bounded, limiting_values
-from kotoba_plugin import Result
 from kotoba_server.plugins import protocol
 from kotoba_server.plugins.protocol import LENGTH, PAGE_BYTES, Close, Failed, Page, Rows, Start
 from kotoba_server.plugins.worker.loader import PluginLoader
@@ -75,9 +74,9 @@ class _Session:
             os._exit(0)
         return decode_request(self._requests.read(*LENGTH.unpack(header)))
 
-    def serve(self, waiting: _Call | None) -> Result:
+    def serve(self, waiting: _Call | None) -> list[dict[str, Any]]:
         """Answer requests until the statement of ``waiting`` has ended, and return its rows."""
-        rows = Result()
+        rows: list[dict[str, Any]] = []
         try:
             while True:
                 request = self._receive()
@@ -132,7 +131,7 @@ class _Call:
 
     def run(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **named: Any
-    ) -> Result:
+    ) -> list[dict[str, Any]]:
         session = self._session
         is_current = session.running is self and not self.is_closed
         if not is_current or threading.current_thread() is not threading.main_thread():
