@@ -11,14 +11,15 @@ Neo4j puts the barrier where it expects the fewest rows, and else as late as it 
 precedes the later of the two clauses, or an ``UNWIND`` or ``LOAD CSV`` between them. Neo4j also
 takes ``row.name`` for a read of the property ``name`` unless it knows that ``row`` is a map. The
 results of programs depend on that, so it is the same here. A ``FOREACH`` over untyped items seems
-to write every property, but the barrier for reads before a walk precedes that walk.
+to write every property, but the barrier for reads before a walk precedes that walk. Neo4j
+cannot see what a procedure reads, so one that precedes all writes causes no barrier.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import compress, pairwise
+from itertools import compress, pairwise, takewhile
 from typing import assert_never
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -50,6 +51,9 @@ def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Itera
     if sum(map(writes, clauses)) < 2:
         return
     footprints = list(map(dependencies.of_clause, clauses))
+    for index, clause in enumerate(takewhile(lambda clause: not writes(clause), clauses)):
+        if isinstance(clause, CallProcedure):
+            footprints[index] = dependencies.of_values(clause.arguments)
     for begin, end in pairwise(_barriers(clauses, footprints, dependencies)):
         segment = footprints[begin:end]
         overlaps = zip(_overwriting(segment), list(_overwriting(segment[::-1]))[::-1], strict=True)

@@ -181,6 +181,13 @@ async def test_dynamic_cypher_has_the_order_of_its_input(node, statement):
         assert await value_of(node, VALUES) == [1] + [inner] * 10 + [2]
 
 
+async def test_a_procedure_does_not_move_the_barrier_before_an_untyped_foreach(node):
+    rows = f"CALL apoc.cypher.run('{HOP} RETURN p, c ORDER BY p.i', {{}}) {YIELDED}"
+    writes = "SET p.v = 1 FOREACH (n IN CASE WHEN true THEN [c] ELSE [] END | SET n.v = 2)"
+    await run_on_new_chain(node, f"{rows} {writes}", 8)
+    assert await value_of(node, VALUES) == [1] + [2] * 7
+
+
 @pytest.mark.parametrize(
     "statement",
     [
