@@ -70,9 +70,15 @@ class Database:
         self._load(graph)
         self._data = None
 
-    def run_anew(self, case: Case) -> Outcome:
-        """Run a case on a new copy of its graph, whose elements have other ids."""
+    def run_anew(self, case: Case, *, with_schema: bool = False) -> Outcome:
+        """Run a case on a new copy of its graph, whose elements have other ids.
+
+        A uniqueness constraint fixes each key's partition, and so a part of a scan's order. Only
+        copies ``with_schema`` are therefore independent.
+        """
         self._data = None
+        if with_schema and case.graph.schema:
+            self._schema = None
         return self.run(case)
 
     def elements(self) -> list:

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import cache, partial
-from itertools import chain, tee
+from itertools import chain, count, tee
 from pathlib import Path
 from typing import Final
 
@@ -138,9 +138,13 @@ def _meter(release: str | None) -> Iterator[Callable[[Workload], cost_rules.Cost
 
 
 def _outcomes(database: Database, case: Case) -> Iterator[Outcome]:
-    """Yield a case's outcomes on ever new copies of its graph. The first may be the loaded one."""
+    """Yield a case's outcomes on ever new copies of its graph.
+
+    Those after the first few, which only a suspect needs, have a new schema too.
+    """
     yield database.run(case)
-    yield from _repeated(database.run_anew, case)
+    for number in count(1):
+        yield database.run_anew(case, with_schema=number >= _GRAPHS)
 
 
 def _repeated(run: Callable, argument: object) -> Iterator:
