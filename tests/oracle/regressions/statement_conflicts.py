@@ -14,7 +14,7 @@ from tests.oracle.cases import Case
 
 __all__ = ["Suspect", "conflict_of"]
 
-_ASPECTS: Final = ("graph", "random graph", "counters")
+_STORED: Final = ("graph", "random graph", "counters")
 _WITH_TIES: Final = ("rows without an order", "ties", "an unsorted list", "rows of a procedure")
 
 
@@ -64,27 +64,50 @@ def _passes_ties_through_a_plugin(suspect: Suspect) -> bool:
     return suspect.varies and suspect.has(_WITH_TIES, r"AS entries CALL oracle\.run")
 
 
-def _depends_on_neo4js_index(suspect: Suspect) -> bool:
-    """Neo4j's result depends on a constraint. The subject's does not, and is that of 0.7.0.
+def _depends_on_neo4js_plan(suspect: Suspect) -> bool:
+    """Neo4j's result depends on whether it seeks a walk's start. The subject's is that of 0.7.0.
 
     Example: ``MATCH (:Item {id: 0})-[*0..]->(x)-->() SET x.v = 1 FOREACH (n IN [(x)--(m) | m] |
     SET n.v = 2)``. If ``id`` is unique, the later row wins, as since 0.6.0. Without the
-    constraint the later clause wins, as in 0.5.0.
+    constraint the later clause wins, as in 0.5.0. So it may if the pattern is written backwards.
     """
     untyped = r"FOREACH \(n IN (COLLECT|CASE|\[\().*\| (SET|REMOVE) n\."
-    is_eager = suspect.release == "0.5.0" and not suspect.case.graph.schema
+    may_scan = not suspect.case.graph.schema or suspect.has("a walk", r"-\(:Item \{id: 0\}\)")
+    is_eager = suspect.release == "0.5.0" and may_scan
     return is_eager and not suspect.varies and suspect.has("a walk", untyped)
 
 
-_CONFLICTS: Final[dict[str, Callable[[Suspect], bool]]] = {
-    "an unsorted list that is read by index": _indexes_an_unsorted_list,
-    "ties of a sorted list that write one element": _unwinds_sorted_ties,
-    "tied rows in a plugin's list": _passes_ties_through_a_plugin,
-    "a walk without an index before FOREACH": _depends_on_neo4js_index,
+def _changes_what_it_has_deleted(suspect: Suspect) -> bool:
+    """The statement has succeeded since 0.6.0, and must keep succeeding.
+
+    Example: ``UNWIND [1, 2] AS i CREATE (n:Person {id: 6}) DELETE n SET n.age = 0``, where ``id``
+    is unique. Neo4j refuses the passing duplicate, and 0.5.0 fails too.
+    """
+    return suspect.release == "0.5.0" and suspect.has("", r"DELETE (\w+)\b.* (SET|REMOVE) \1\b")
+
+
+def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
+    """Neo4j counts no write of dynamic Cypher, and every release counts them.
+
+    Example: ``apoc.cypher.doIt("UNWIND $rows … SET x:Open REMOVE y:Open", …)``, where later rows
+    undo every label. Earlier releases then counted nothing, as they wrongly did outside ``doIt``.
+    """
+    return suspect.has("", r"CALL (apoc\.cypher\.doIt|oracle\.run)\(.*REMOVE ")
+
+
+_CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] = {
+    "an unsorted list that is read by index": (_STORED, _indexes_an_unsorted_list),
+    "ties of a sorted list that write one element": (_STORED, _unwinds_sorted_ties),
+    "tied rows in a plugin's list": (_STORED, _passes_ties_through_a_plugin),
+    "a walk without a seek before FOREACH": (_STORED, _depends_on_neo4js_plan),
+    "a change of a deleted element": (("accepted",), _changes_what_it_has_deleted),
+    "undone writes in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
 }
+"""Each with the aspects that it covers."""
 
 
 def conflict_of(suspect: Suspect) -> str | None:
-    if suspect.aspect not in _ASPECTS:
-        return None
-    return next((name for name, applies in _CONFLICTS.items() if applies(suspect)), None)
+    for name, (aspects, applies) in _CONFLICTS.items():
+        if suspect.aspect in aspects and applies(suspect):
+            return name
+    return None
