@@ -76,6 +76,7 @@ def rejects_without_confirming_leadership(patch: pytest.MonkeyPatch) -> None:
 
 def retries_unknown_outcomes(patch: pytest.MonkeyPatch) -> None:
     """A request is retried after a broken connection or a timeout as if it had not executed."""
+    patch.setattr(NoLeader, "ADVICE", "", raising=False)
     patch.setattr(rpc, "OutcomeUnknown", NoLeader)
     patch.setattr(replica, "OutcomeUnknown", NoLeader)
 
