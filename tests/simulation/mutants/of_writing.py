@@ -76,9 +76,13 @@ def rejects_without_confirming_leadership(patch: pytest.MonkeyPatch) -> None:
 
 def retries_unknown_outcomes(patch: pytest.MonkeyPatch) -> None:
     """A request is retried after a broken connection or a timeout as if it had not executed."""
-    patch.setattr(NoLeader, "ADVICE", "", raising=False)
+
+    def not_executed(detail: str) -> NoLeader:
+        return NoLeader(detail)
+
+    not_executed.ADVICE = ""
     patch.setattr(rpc, "OutcomeUnknown", NoLeader)
-    patch.setattr(replica, "OutcomeUnknown", NoLeader)
+    patch.setattr(replica, "OutcomeUnknown", not_executed)
 
 
 def logs_idempotency_record_separately(patch: pytest.MonkeyPatch) -> None:
