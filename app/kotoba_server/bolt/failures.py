@@ -18,9 +18,6 @@ _PROBLEM_FIELDS: Final = (
 )
 """Fields of the problem document that are passed to the client."""
 
-_HTTP_ADVICE: Final = "; retry with the same Idempotency-Key"
-"""Bolt has no such key, so a client that followed this might write twice."""
-
 
 def failure_of(
     error: KotobaError, version: Version, *, commits: bool, client_timeout: bool = False
@@ -36,7 +33,7 @@ def failure_of(
     )
     problem = problem_document(error)
     fields = {name: problem[name] for name in _PROBLEM_FIELDS if name in problem}
-    said = {"message": message_of(error, code).removesuffix(_HTTP_ADVICE), "kotoba": fields}
+    said = {"message": message_of(error, code), "kotoba": fields}
     if version < _WITH_GQL:
         return {"code": f"Neo.{code.name}", **said}
     classification = code.name.partition("Error")[0].upper() + "_ERROR"
