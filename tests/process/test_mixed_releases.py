@@ -190,10 +190,14 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
             await asyncio.to_thread(cluster.stop, "node1")
             cluster.nodes["node1"].command = previous["node1"]
             cluster.start("node1")
-            assert await asyncio.to_thread(cluster.nodes["node1"].process.wait, PATIENCE_S) != 0
-    refusal = cluster.nodes["node1"].log_tail()
-    assert f"the data folder has format {FORMAT_VERSION}" in refusal
-    assert f"start {VERSION} or a later version" in refusal
+            if SPOKEN.newest == PREVIOUS_CLUSTER_VERSION:  # the format is still the same
+                await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+                await until(replicas_agree, "equal replicas after the rollback")
+            else:
+                assert await asyncio.to_thread(cluster.nodes["node1"].process.wait, PATIENCE_S) != 0
+                refusal = cluster.nodes["node1"].log_tail()
+                assert f"the data folder has format {FORMAT_VERSION}" in refusal
+                assert f"start {VERSION} or a later version" in refusal
     recorder.verdict()
     assert_clean_logs(cluster)
 
