@@ -1,1 +1,1 @@
-"""What the benchmarks share: systems under test, data, load generators and meters."""
+"""Benchmark harness: systems under test, data, load generators and meters."""

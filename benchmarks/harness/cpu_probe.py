@@ -1,7 +1,7 @@
 """CPU probe: a fixed Python loop, whose duration shows the current speed of the machine.
 
 Its CPU time rises when a core slows down, as a virtual core does beside busy neighbours. Its
-elapsed time also rises when it waits for a core, whoever occupies it.
+elapsed time also rises when it waits for a core that any process occupies.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ POSITION: Final = "\0position"
 
 
 class DynamicOrder(NamedTuple):
-    """What a procedure tells the preparation of its statement."""
+    """Row-order options for preparing a dynamic statement."""
 
     unsorted: ListPaths = NO_LISTS
     """The unsorted lists in the parameters."""

@@ -126,7 +126,7 @@ def _open_with_mode(path: str, flags: int, mode: int | None) -> int:
 
 
 def _create_folder(folder: Path, file_mode: int | None) -> None:
-    """Create the missing folders, so that whoever may read the file can reach it."""
+    """Create the missing folders, so that every reader of the file can reach it."""
     missing = [path for path in (folder, *folder.parents) if not path.exists()]
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if readers := (file_mode or 0) & (stat.S_IRGRP | stat.S_IROTH):

@@ -25,7 +25,7 @@ _NAMED_MAX: Final = 10
 
 @dataclass(slots=True)
 class Layout:
-    """What a top-level object contains."""
+    """The layout of a top-level JSON object."""
 
     arrays: dict[Keys, bool] = field(default_factory=dict)
     """The arrays of objects, and whether each has any."""
