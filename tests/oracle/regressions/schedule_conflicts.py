@@ -103,29 +103,10 @@ def _lock_and_scan_take_turns(suspect: Suspect) -> bool:
     return not only_inserts and any(map(_SCAN.search, wait.own + wait.others))
 
 
-def _scan_passes_an_unrelated_writer(suspect: Suspect) -> bool:
-    """A scan waits in both 0.6.0 and Neo4j, but for different clients. The subject ends as Neo4j.
-
-    Example: one transaction links user 1, another merges user 1000, and a third finds user 1 by a
-    scan and labels it. Neo4j waits for the first, as no release does. 0.6.0 waits for the second,
-    also without the first, where Neo4j and the other releases do not wait.
-    """
-    return (
-        (suspect.aspect, suspect.release) == ("does not wait", "0.6.0")
-        and suspect.previous.events != suspect.reference.events
-        and suspect.subject.ending == suspect.reference.ending
-        and all(
-            _SCAN.search(str(suspect.schedule.steps[step].action))
-            for step in suspect.previous.waited - suspect.subject.waited
-        )
-    )
-
-
 _CONFLICTS: Final[dict[str, Callable[[Suspect], bool]]] = {
     "a wait instead of a failure": _waits_instead_of_failing,
     "a match waits for a ranking or an aggregate": _match_waits_for_a_summary,
     "a lock and a scan take turns": _lock_and_scan_take_turns,
-    "a scan passes an unrelated writer": _scan_passes_an_unrelated_writer,
 }
 
 
