@@ -17,6 +17,7 @@ __all__ = ["Suspect", "conflict_of"]
 _SCAN: Final = re.compile(r"MATCH \(\w+(:\w+)?\)|MERGE \(t:Tag")
 """A search that no unique key serves."""
 _AGGREGATE: Final = re.compile(r"MATCH \(u:User\) RETURN (sum|count)\(")
+_UPDATE_BY_SCAN: Final = re.compile(r"WHERE .* = 'u(\d+)' SET")
 _USER_WRITE: Final = re.compile(r"CREATE \(:User|MERGE \(u:User|SET u\.n\b|DELETE u")
 
 
@@ -44,12 +45,17 @@ def _first_new_wait(suspect: Suspect) -> _Wait | None:
     results = zip(suspect.previous.results, suspect.subject.results, strict=True)
     if suspect.aspect != "waits" or any(new.error and not old.error for old, new in results):
         return None
+    return _first_wait(suspect.schedule, suspect.subject, suspect.previous)
+
+
+def _first_wait(schedule: Schedule, trace: Trace, other: Trace) -> _Wait | None:
+    """Return the first wait in ``trace`` that ``other`` lacks."""
     sent: dict[str, list[str]] = {}
-    for event in suspect.subject.events:
-        client, action = suspect.schedule.steps[event.step]
+    for event in trace.events:
+        client, action = schedule.steps[event.step]
         is_end = action in (COMMIT, ROLLBACK)
         statement = [action] if isinstance(action, str) and not is_end else []
-        if event.waits and event.step not in suspect.previous.waited:
+        if event.waits and event.step not in other.waited:
             own = sent.pop(client, []) + statement
             return _Wait(own, [text for texts in sent.values() for text in texts])
         if isinstance(action, Begin):
@@ -103,10 +109,29 @@ def _lock_and_scan_take_turns(suspect: Suspect) -> bool:
     return not only_inserts and any(map(_SCAN.search, wait.own + wait.others))
 
 
+def _scan_passes_a_link(suspect: Suspect) -> bool:
+    """Neo4j and 0.6.0 wait at the same scan, for different reasons. The subject follows 0.7.0.
+
+    Example: a transaction misses a node by id, inserts another, and links user 2. A second client
+    then updates user 2 by a scan. Neo4j waits for the link, as no release does. 0.6.0 waits for the
+    miss, also without the link, where neither Neo4j nor 0.7.0 waits.
+    """
+    if (suspect.aspect, suspect.release) != ("does not wait", "0.6.0"):
+        return False
+    wait = _first_wait(suspect.schedule, suspect.previous, suspect.subject)
+    if wait is None or not (update := _UPDATE_BY_SCAN.search("".join(wait.own[-1:]))):
+        return False
+    uses = [text for text in wait.others if re.search(rf"id: {update[1]}\b|'u{update[1]}'", text)]
+    writes = [text for text in uses if re.search("CREATE|MERGE|SET|DELETE", text)]
+    only_links = bool(writes) and all("(u)-[" in text for text in writes)
+    return only_links and suspect.subject.ending == suspect.reference.ending
+
+
 _CONFLICTS: Final[dict[str, Callable[[Suspect], bool]]] = {
     "a wait instead of a failure": _waits_instead_of_failing,
     "a match waits for a ranking or an aggregate": _match_waits_for_a_summary,
     "a lock and a scan take turns": _lock_and_scan_take_turns,
+    "a scan passes a new relationship": _scan_passes_a_link,
 }
 
 

@@ -10,6 +10,7 @@ SCAN = "MATCH (u:User) WHERE toLower(u.name) = 'u0' SET u.n = 1"
 RANKING = "MATCH (u:User {name: 'u0'}) WITH u ORDER BY u.id LIMIT 1 SET u.n = 1"
 SUM = "MATCH (u:User) RETURN sum(u.n)"
 BY_KEY = "MATCH (u:User {id: 1}) SET u.n = 1"
+LINK = "MATCH (u:User {id: 0}) CREATE (u)-[:WROTE]->(:Post)"
 INSERT = "CREATE (:User {n: 0})"
 
 
@@ -38,3 +39,26 @@ def test_a_needless_wait_is_listed_only_in_its_conflict(held, written, topic, re
 
     assert bool(conflict("")) == is_listed
     assert conflict("Outdated") is None
+
+
+@pytest.mark.parametrize(
+    ("held", "written", "release", "is_listed"),
+    [
+        (LINK, SCAN, "0.6.0", True),
+        (LINK, SCAN, "0.7.0", False),
+        (LINK, SCAN.replace("u0", "u1"), "0.6.0", False),
+        (LINK, BY_KEY.replace("id: 1", "id: 0"), "0.6.0", False),
+        (SCAN, SCAN, "0.6.0", False),
+    ],
+)
+def test_a_missing_wait_is_listed_only_for_a_scan_beside_a_link(held, written, release, is_listed):
+    steps = Step("a", Begin()), Step("a", held), Step("b", written), Step("a", COMMIT)
+    schedule = Schedule(steps, Graph(), "")
+    waited = Trace([Event(0), Event(1), Event(2, waits=True), Event(3), Event(2)], [])
+
+    def conflict(graph):
+        prompt = Trace([*map(Event, range(4))], graph)
+        return conflict_of(Suspect("does not wait", schedule, release, waited, waited, prompt))
+
+    assert bool(conflict([])) == is_listed
+    assert conflict(["another graph"]) is None
