@@ -45,10 +45,13 @@ def main(arguments: list[str] | None = None) -> int:
     measured = drawn("workloads", workloads, options.workloads)
     examine = partial(trials.examine, releases, subject, options.cache, options.samples)
     class_path_of(LTS, with_apoc=True)  # one download for both processes
-    # The statements take about as long as the rest, so each half gets a process.
+    # Neo4j needs about as long for the cases as the other process does for everything else.
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         beside = pool.submit(examine, schedules=schedules, workloads=measured)
-        findings = examine(cases=cases)
+        trials.ask_neo4j(options.cache, cases)
+        second_half = pool.submit(examine, cases=cases[1::2])
+        findings = examine(cases=cases[::2])
+        findings.update(second_half.result())
         findings.update(beside.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"

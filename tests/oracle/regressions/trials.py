@@ -31,7 +31,7 @@ from tests.oracle.runs import bolt_url_of, by_graph, kotoba_cluster, kotoba_serv
 from tests.oracle.schedules import Schedule
 from tests.previous_release import PREVIOUS, PREVIOUS_REPORTS
 
-__all__ = ["RELEASES", "examine"]
+__all__ = ["RELEASES", "ask_neo4j", "examine"]
 
 RELEASES: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.6.0": "87a07ad", "0.5.0": "eb5939c"}
 """The commit of each, newest first. A subject of None is the working tree."""
@@ -52,10 +52,9 @@ def examine(
     schedules: Sequence[Schedule] = (),
     workloads: Sequence[Workload] = (),
 ) -> Findings:
-    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
+    ask_neo4j(recordings, cases, schedules)
     findings = Findings(samples)
     with closing(Recording(recordings, LTS, with_apoc=True)) as recording:
-        record([*map(without_plugin, cases)], recording, schedules)
         for trial in chain(
             cases and _case_trials(cases, recording, releases, subject),
             schedules and _schedule_trials(schedules, recording, releases, subject),
@@ -63,6 +62,13 @@ def examine(
         ):
             findings.examine(trial)
     return findings
+
+
+def ask_neo4j(recordings: Path, cases: Sequence[Case], schedules: Sequence[Schedule] = ()) -> None:
+    """Record the answers that the folder ``recordings`` lacks."""
+    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
+    with closing(Recording(recordings, LTS, with_apoc=True)) as recording:
+        record([*map(without_plugin, cases)], recording, schedules)
 
 
 def _case_trials(
