@@ -11,15 +11,16 @@ from typing import Any, Final, overload
 import msgspec
 from msgspec.structs import asdict, force_setattr
 
-from kotoba_client.array_values import is_float_array, to_python
+from kotoba_client.array_values import is_float_array, named_values, to_python
 from kotoba_client.conversions import Columns, Convertible, notation
 from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.paths import Path
 from kotoba_client.previews import Preview
-from kotoba_client.values import spell_non_finite, value_from_json
+from kotoba_client.temporal import Native, Temporal
+from kotoba_client.values import spell_non_finite, to_json, value_from_json
 
-__all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
+__all__ = ["Path", "Table", "parameter_to_json", "parameters_to_json", "row_from_json"]
 
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 """The statistics that do not count changes."""
@@ -147,6 +148,18 @@ def _from_json(value: Any) -> Any:
     return value_from_json(value)
 
 
+def parameters_to_json(parameters: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Encode a statement's parameters. A TypeError or ValueError names the one at fault."""
+    encoded = {}
+    for name, value in named_values(parameters).items():
+        try:
+            encoded[name] = parameter_to_json(value)
+        except (TypeError, ValueError) as error:
+            kind = TypeError if isinstance(error, TypeError) else ValueError
+            raise kind(f"parameters.{name}: {error}") from error
+    return encoded
+
+
 def parameter_to_json(value: Any) -> Any:
     """Encode maps and non-finite floats. Other values are left to ``to_json``."""
     if value is None or type(value) in (str, int, bool):
@@ -160,5 +173,10 @@ def parameter_to_json(value: Any) -> Any:
     if isinstance(value, Mapping):
         entries = {key: parameter_to_json(item) for key, item in value.items()}
         return {"/": {"map": entries}} if entries.keys() == {"/"} else entries
-    converted = value if type(value) is float or is_float_array(value) else to_python(value)
-    return value if converted is value else parameter_to_json(converted)
+    if type(value) is float or is_float_array(value):
+        return value
+    if (converted := to_python(value)) is not value:
+        return parameter_to_json(converted)
+    if not isinstance(value, Temporal | Native | bytes):
+        to_json(value)  # refuses an unsupported type while the parameter's name is known
+    return value

@@ -23,7 +23,15 @@ from kotoba_client.array_values import is_float_array, to_python
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import KINDS, Native, Temporal
 
-__all__ = ["Link", "Scalar", "Value", "properties_from_json", "to_json", "value_from_json"]
+__all__ = [
+    "Link",
+    "Scalar",
+    "Value",
+    "properties_from_json",
+    "to_json",
+    "unsupported",
+    "value_from_json",
+]
 
 
 class Link(msgspec.Struct, frozen=True):
@@ -36,7 +44,7 @@ Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native 
 Value: TypeAlias = Scalar | Sequence[Scalar]
 
 _LEFT_ALONE: Final = (
-    *(Temporal, Point, bytes, bytearray, decimal.Decimal, uuid.UUID),
+    *(Temporal, Point, bytes, bytearray, memoryview, decimal.Decimal, uuid.UUID),
     *(datetime.datetime, datetime.date, datetime.time, datetime.timedelta),
 )
 """Types that msgspec would encode as strings, which would lose their type."""
@@ -119,15 +127,17 @@ def _plain(value: object) -> object:
         return converted
     if isinstance(value, Mapping):
         return dict(value)
+    if isinstance(value, str):  # a subclass, which is a Sequence too
+        return str.__str__(value)
     if isinstance(value, Sequence | Set):
         return list(value)
-    raise _impossible(value)
+    raise unsupported(value)
 
 
 def _spelled(value: object) -> object:
     """Encoding hook for the types that ``json`` does not support."""
-    if isinstance(value, bytes | bytearray):
-        return {"/": {"bytes": b64encode(value).rstrip(b"=").decode()}}
+    if isinstance(value, bytes | bytearray | memoryview):
+        return {"/": {"bytes": b64encode(bytes(value)).rstrip(b"=").decode()}}
     if isinstance(value, Temporal | Native):
         temporal = value if isinstance(value, Temporal) else Temporal.of(value)
         return {"/": {temporal.kind: temporal.text}}
@@ -135,10 +145,11 @@ def _spelled(value: object) -> object:
         return {"/": {"point": value.to_dict()}}
     if (converted := to_python(value)) is not value:
         return spell_non_finite(converted)
-    raise _impossible(value)
+    raise unsupported(value)
 
 
-def _impossible(value: object) -> TypeError:
+def unsupported(value: object) -> TypeError:
+    """Return the error for a value that can be neither a property nor a parameter."""
     if isinstance(value, decimal.Decimal):
         return TypeError(f"{value!r:.80} would lose digits; convert it with float() or str()")
-    return TypeError(f"a property cannot be a {type(value).__name__}: {value!r:.80}")
+    return TypeError(f"{type(value).__name__} is not a supported value type: {value!r:.80}")

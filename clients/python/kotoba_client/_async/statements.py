@@ -8,8 +8,7 @@ from typing import Any
 
 from kotoba_client._async.base import AsyncBase
 from kotoba_client._async.cypher_lines import cypher_lines
-from kotoba_client.array_values import named_values
-from kotoba_client.cypher import Table, parameter_to_json, row_from_json
+from kotoba_client.cypher import Table, parameters_to_json, row_from_json
 from kotoba_client.errors import Truncated
 from kotoba_client.routing import Request, new_key
 
@@ -80,7 +79,7 @@ class AsyncStatements(AsyncBase):
     def _statement(
         self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None
     ) -> Request:
-        given = {name: parameter_to_json(value) for name, value in named_values(parameters).items()}
+        given = parameters_to_json(parameters)
         return Request(
             method="POST",
             path="/v1/cypher",
