@@ -18,6 +18,7 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.node_usage import NodeUsage
+from cluster_core.graph.model.values import Problem
 from cluster_core.scan.previews import preview
 from cluster_core.scan.results import ServedConsistency
 
@@ -283,6 +284,8 @@ class Statement(NamedTuple):
     """If set, every run draws the same random values."""
     on_end: Callable[[str, BaseException | None], object] | None = None
     """Called when a run has ended, with the id of its transaction and its error."""
+    unsupported: Sequence[Problem] = ()
+    """The parameters of an embedding program that hold something other than Cypher values."""
 
     @property
     def required_access(self) -> Access | Literal["load"]:

@@ -51,13 +51,18 @@ class CypherApi(FacadeBase):
         parameters: Mapping[str, Datum] | None = None,
         *,
         integer_ids: bool = False,
+        convert: bool = True,
     ) -> Statement:
         """Prepare one run of ``statement``, for a caller that must authorize it first.
 
         :meth:`execute_cypher` and a transaction's ``run`` take the result in place of these
         arguments. Raises the statement's syntax or semantic error, if it has one.
+
+        With ``convert=False``, the parameters must be Cypher values already, as those decoded from
+        HTTP and Bolt are. They are then not traversed.
         """
-        return await self._prepare(statement, parameters, integer_ids, self._deadline(None))
+        prepared = await self._prepare(statement, parameters, integer_ids, self._deadline(None))
+        return _converted(prepared) if convert else prepared
 
     def _prepare(
         self, text: str, parameters: Mapping[str, Datum] | None, integer_ids: bool, deadline: float
@@ -87,7 +92,8 @@ class CypherApi(FacadeBase):
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
 
-        ``USE`` selects another database than this one.
+        ``USE`` selects another database than this one. Parameters may hold data frames, arrays and
+        ``datetime`` values, as in the Python client.
 
         A write is one strictly serializable transaction and is retried after a conflict. Conflict
         is raised if it still conflicts at the deadline.
@@ -101,7 +107,7 @@ class CypherApi(FacadeBase):
         """
         deadline = self._cypher_deadline(timeout_ms)
         if isinstance(statement, str):
-            prepared = await self._prepare(statement, parameters, integer_ids, deadline)
+            prepared = _converted(await self._prepare(statement, parameters, integer_ids, deadline))
         else:
             prepared = statement
         if prepared.program.access == "schema":  # report an outage before the long timeout
@@ -230,6 +236,12 @@ class CypherApi(FacadeBase):
     def _covers(self, transaction: str) -> bool:
         selected = self._selected
         return selected is None or database_of_transaction(transaction) == selected.name
+
+
+def _converted(statement: Statement) -> Statement:
+    from cluster_core.cypher.parameters import with_converted_parameters  # Cypher loads lazily
+
+    return with_converted_parameters(statement)
 
 
 def _for_client(statements: Statements, database: str, client: ClientInfo | None) -> Statements:

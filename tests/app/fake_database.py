@@ -314,6 +314,7 @@ class FakeDatabase:
         program: Any = SimpleNamespace(
             access=access, reads_files=False, may_batch=False, requirements=needs
         )
+        how.pop("convert", None)
         return Statement(statement, program, parameters or {}, 0, **how)
 
     async def execute_cypher(self, statement: Statement, **how: Any) -> CypherResult:

@@ -422,7 +422,7 @@ class BoltHandler:
         elif (owner := self._allocation.owner) is not None:
             self.session.reserve(self._budget, owner.tenant)
         statement = await self._served(self._session_database).prepare_cypher(
-            run.statement, run.parameters, integer_ids=True
+            run.statement, run.parameters, integer_ids=True, convert=False
         )
         if self._query_log is not None:
             statement = self._scope["state"]["logged"].watch(statement)

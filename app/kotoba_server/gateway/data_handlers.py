@@ -281,7 +281,7 @@ class DataHandlers:
         times = times_of(request, headers, self._limits)
         idempotency_key = idempotency_key_of(headers)
         statement = await served_by(scope, self._database).prepare_cypher(
-            request.statement, parameters
+            request.statement, parameters, convert=False
         )
         if "logged" in scope["state"]:
             statement = scope["state"]["logged"].watch(statement)
@@ -343,7 +343,7 @@ class DataHandlers:
             if idempotency_key_of(headers_of(scope)) is not None:
                 raise invalid("header.idempotency-key", "does not apply inside a transaction")
             statement = await served_by(scope, self._database).prepare_cypher(
-                request.statement, parameters
+                request.statement, parameters, convert=False
             )
             if "logged" in scope["state"]:
                 statement = scope["state"]["logged"].watch(statement)

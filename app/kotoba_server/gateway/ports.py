@@ -81,6 +81,7 @@ class CypherDatabase(Protocol):
         parameters: Mapping[str, Datum] | None = None,
         *,
         integer_ids: bool = False,
+        convert: bool = True,
     ) -> Statement:
         """Prepare a statement, which tells the access that it needs, without running it."""
         ...

@@ -179,7 +179,9 @@ class Exchange:
     async def write(self, text: str, parameters: dict[str, Datum], form: Format) -> None:
         """Run a statement, and append its result to the output."""
         body, begin = self.out.body, len(self.out.body)
-        statement = await self._database.prepare_cypher(text, parameters, integer_ids=True)
+        statement = await self._database.prepare_cypher(
+            text, parameters, integer_ids=True, convert=False
+        )
         if "logged" in self._scope["state"]:
             statement = self._scope["state"]["logged"].watch(statement)
         has_committed = False
@@ -209,7 +211,9 @@ class Exchange:
 
     async def find_nodes(self, cids: list[str]) -> list[Node]:
         text = f"USE `{self._statement_database}` {_NODES}"
-        statement = await self._database.prepare_cypher(text, {"ids": cids}, integer_ids=True)
+        statement = await self._database.prepare_cypher(
+            text, {"ids": cids}, integer_ids=True, convert=False
+        )
         commits, rows = self.commits, list[list[Datum]]()
         async for part in self._parts(await self._run(statement)):
             rows += part.rows

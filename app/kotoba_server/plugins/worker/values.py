@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set, ValuesView
-from enum import Enum
-from types import NoneType
+from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 
 from msgspec.msgpack import Decoder, Encoder, Ext
 
 from cluster_core.cypher import values as cypher
+from cluster_core.cypher.python_values import from_python
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.model import spatial, temporal
+from cluster_core.graph.model import spatial
 from cluster_core.graph.model import values as stored
-from cluster_core.graph.model.cid import parse_any_cid
-from kotoba_client.array_values import to_python
-from kotoba_client.temporal import Native
 from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal
 from kotoba_server.plugins.protocol import NODE, PATH, RELATIONSHIP, Request
 
 __all__ = ["decode_request", "encode", "to_cypher", "with_native_times"]
-
-_PLAIN: Final = frozenset((NoneType, bool, float, str, bytes))
 
 
 class _Properties(dict[str, Any]):
@@ -40,29 +34,11 @@ class _Properties(dict[str, Any]):
 
 def to_cypher(value: Any) -> Datum:
     """Convert a plugin's value. Raises TypeError or ValueError if Cypher has no such value."""
-    if type(value) in _PLAIN:
-        return value
-    if type(value) is int:
-        if not stored.INT_MIN <= value <= stored.INT_MAX:
-            raise ValueError("an integer must fit into 64 bits")
-        return value
-    if isinstance(value, Mapping):
-        if not all(isinstance(key, str) for key in value):
-            raise TypeError("the keys of a map must be strings")
-        return {to_cypher(key): to_cypher(item) for key, item in value.items()}
-    if isinstance(value, str):
-        return str.__str__(value)
-    if isinstance(value, bytes | bytearray | memoryview):
-        return bytes(value)
-    if isinstance(value, Sequence | Set | ValuesView):
-        return list(map(to_cypher, value))
-    if (converted := to_python(value)) is not value:  # from numpy, pandas and their kin
-        return to_cypher(converted)
-    return _from_object(value)
+    return from_python(value, _from_element)
 
 
-def _from_object(value: object) -> Datum:
-    match Temporal.of(value) if isinstance(value, Native) else value:
+def _from_element(value: object) -> Datum:
+    match value:
         case Node(element_id):
             return cypher.Node(element_id.encode())
         case Relationship(element_id, type_name, source, target):
@@ -73,18 +49,8 @@ def _from_object(value: object) -> Datum:
             if not is_joined or len(nodes) != len(relationships) + 1:
                 raise ValueError("the relationships of a path must join its nodes")
             return cypher.Path(to_cypher(nodes), to_cypher(relationships))
-        case Temporal(kind=kind, text=text):
-            return temporal.from_text(kind, text)
-        case Point() as point:
-            return spatial.Point.from_map(point.to_dict())
-        case Link(cid=cid):
-            return stored.Link(parse_any_cid(cid))
-        case int() as number:
-            return to_cypher(int(number))
-        case float() as number:
-            return float(number)
-        case Enum() as member:
-            return to_cypher(member.value)
+        case Mapping():
+            raise TypeError("the keys of a map must be strings")
     raise TypeError(f"Cypher has no value of the type {type(value).__name__}")
 
 

@@ -51,6 +51,7 @@ from cluster_core.errors import (
     Terminated,
 )
 from cluster_core.graph.evaluation.conflict_causes import changed
+from cluster_core.graph.model.values import invalid
 from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
@@ -119,7 +120,7 @@ async def prepare_statement(
     except CypherError as error:
         raise error.locate(text) from None
     now_ms = context.clock.time_of_day_ms()
-    return Statement(text, program, parameters or {}, now_ms, integer_ids)
+    return Statement(text, program, {} if parameters is None else parameters, now_ms, integer_ids)
 
 
 async def run_once(
@@ -150,6 +151,10 @@ async def execute(
             )
     except CypherError as error:
         raise error.locate(statement.text) from None
+    except (KeyError, TypeError, ValueError, AttributeError) as error:
+        if statement.unsupported:
+            raise invalid(list(statement.unsupported)) from error
+        raise
     finally:
         if table is None and usage is not None:
             usage.scanned = store.scanned

@@ -263,7 +263,12 @@ class Statements:
             raise attempts.client_error(error) from None
 
     def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
-        asked = encode_message(["statement", statement.text, dict(statement.parameters)])
+        try:
+            asked = encode_message(["statement", statement.text, dict(statement.parameters)])
+        except NotImplementedError as error:
+            if statement.unsupported:
+                raise invalid(list(statement.unsupported)) from error
+            raise
         home = keyed_partition(principal, key, 0, self._context.router.partitions)
         return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
 

@@ -42,6 +42,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
 )
 from cluster_core.cypher.errors import NeedsImplicitTransaction
+from cluster_core.cypher.parameters import with_converted_parameters
 from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
@@ -150,6 +151,7 @@ class OpenTransaction:
                     self._context.database,
                     integer_ids=self._integer_ids,
                 )
+                prepared = with_converted_parameters(prepared)
             self._require_allowed(prepared)
             is_first, self._has_run = not self._has_run, True
             if prepared.program.in_transactions or (is_first and prepared.program.may_batch):
