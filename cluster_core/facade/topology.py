@@ -69,6 +69,10 @@ class TopologyApi(PartitionApi):
         node = self.node
         return node.member_directory.bolt_addresses({node.node_id, *node.peers_up})
 
+    def known_bolt_addresses(self) -> list[str]:
+        """Return the Bolt addresses of all members, also of those that are down or leaving."""
+        return self.node.member_directory.known_bolt_addresses()
+
     async def ready_bolt_addresses(self) -> list[str]:
         """Return the Bolt addresses of the members that are ready, waiting out an election.
 

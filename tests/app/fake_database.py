@@ -356,6 +356,9 @@ class FakeDatabase:
     def bolt_addresses_of(self, database: str) -> tuple[list[str], list[str]]:
         return [], []
 
+    def known_bolt_addresses(self) -> list[str]:
+        return ["node1:7687"]
+
     async def ready_bolt_addresses(self) -> list[str]:
         return ["node1:7687"]
 

@@ -53,3 +53,21 @@ def test_a_client_of_a_public_name_writes_while_two_servers_are_told_to_stop(tmp
             node.expected = False
             node.process.terminate()
         assert [node.process.wait(WITHIN_S) for node in running] == [0, 0]
+
+
+@pytest.mark.full
+def test_a_driver_that_dialled_a_server_outlives_it():
+    options = {"partition_count": 2, "bolt_routing": "dialled"}
+    with LocalCluster(3, options=options, bolt_port=free_run(3)) as cluster:
+        cluster.wait_settled(WITHIN_S)
+        dialled = cluster.nodes["node1"]
+        with GraphDatabase.driver(f"neo4j://{dialled.bolt_address}") as driver:
+            driver.execute_query("CREATE ()", database_="neo4j")
+            dialled.expected = False
+            dialled.process.terminate()
+            dialled.process.wait(WITHIN_S)
+            refresh = "CALL dbms.routing.getRoutingTable({address: $address}, 'neo4j')"
+            table = driver.execute_query(refresh, address=dialled.bolt_address, database_="neo4j")
+    routers = table.records[0]["servers"][0]["addresses"]
+    assert routers
+    assert dialled.bolt_address not in routers

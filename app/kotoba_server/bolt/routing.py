@@ -73,7 +73,9 @@ async def routing_table(
     holders, leaders = cluster.bolt_addresses_of(name) if is_own else ((), ())
     is_nameless = all(address.startswith(("0.0.0.0:", "[::]:")) for address in ready)
     if isinstance(dialled := context.get("address"), str):
-        only = dialled_routing.only_address(dialled) if dialled_routing else None
+        only = None
+        if dialled_routing is not None:
+            only = dialled_routing.only_address(dialled, cluster.known_bolt_addresses())
         if only or is_nameless:
             ready, holders, leaders = [only or dialled], (), ()
     roles = {"ROUTE": ready, "READ": holders or ready, "WRITE": leaders or holders or ready}

@@ -1,11 +1,13 @@
 """Server-side routing (``--bolt-routing=dialled``): clients stay at the address that they dialled.
 
 Behind a load balancer or a tunnel, that may be the only address that a client can reach. A client
-that has dialled the advertised address is not behind one, and so still learns of all servers.
+that has dialled an advertised address is not behind one, and so still learns of all servers. A
+driver names the address of its URL to whichever server it asks, also after that one has failed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -22,22 +24,29 @@ class DialledRouting:
     listening: str
     advertised: str
 
-    def only_address(self, dialled: str) -> str | None:
-        """Return the only address for a client that dialled Bolt, or None if it can use all."""
+    def only_address(self, dialled: str, servers: Iterable[str] = ()) -> str | None:
+        """Return the only address for a client that dialled Bolt, or None if it can use all.
+
+        ``servers`` are the addresses that the other servers advertise.
+        """
         host, port = _split(dialled)
-        is_direct = self._is_advertised(host) and port == _split(self.advertised)[1]
+        is_direct = any(
+            _is_same_host(host, server_host) and port == server_port
+            for server_host, server_port in map(_split, (self.advertised, *servers))
+        )
         return None if is_direct or not host else f"{host}:{port}"
 
     def beside_http(self, dialled: str) -> str:
         """Return the Bolt address for a client that dialled HTTP, which tells only the host."""
         host, _ = _split(dialled)
-        if self._is_advertised(host) or not host:
+        if _is_same_host(host, _split(self.advertised)[0]) or not host:
             return self.advertised
         return f"{host}:{_split(self.listening)[1]}"
 
-    def _is_advertised(self, host: str) -> bool:
-        hosts = {host.lower(), _split(self.advertised)[0].lower()}
-        return len(hosts) == 1 or hosts <= _LOOPBACK
+
+def _is_same_host(first: str, second: str) -> bool:
+    hosts = {first.lower(), second.lower()}
+    return len(hosts) == 1 or hosts <= _LOOPBACK
 
 
 def _split(address: str) -> tuple[str, str]:

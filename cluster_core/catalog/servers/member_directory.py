@@ -159,6 +159,10 @@ class MemberDirectory:
         )
         return [place.bolt_address for place in places if place.bolt_address is not None]
 
+    def known_bolt_addresses(self) -> list[str]:
+        """Return the last known Bolt address of each server, whatever its state."""
+        return [place.bolt_address for place in self._places.values() if place.bolt_address]
+
     def peers(self, leaving: Collection[ReplicaId]) -> dict[NodeId, Peer]:
         """Return the servers to keep a stream to: all other members, and removed ones whose meta
         replica is still among ``leaving``, because they have yet to learn of their removal.

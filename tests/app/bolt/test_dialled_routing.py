@@ -16,9 +16,10 @@ SERVERS = ["127.0.0.1:7687", "127.0.0.1:7688"]
 
 @pytest.fixture
 def gateway(database, monkeypatch):
-    """The second server of ``compose.yaml``."""
+    """The second server of ``compose.yaml``, while the third is down."""
     monkeypatch.setattr(database, "ready_bolt_addresses", AsyncMock(return_value=SERVERS))
     monkeypatch.setattr(database, "bolt_addresses_of", lambda name: (SERVERS, SERVERS))
+    monkeypatch.setattr(database, "known_bolt_addresses", lambda: [*SERVERS, "127.0.0.1:7689"])
     routing = DialledRouting("0.0.0.0:7687", SERVERS[1])
     return create_app(database, hosts=["node2"], dialled_routing=routing)
 
@@ -32,12 +33,14 @@ def gateway(database, monkeypatch):
         ("localhost:17687", ["localhost:17687"]),
         ("127.0.0.1:7688", SERVERS),
         ("LocalHost:7688", SERVERS),
+        ("localhost", SERVERS),
+        ("127.0.0.1:7689", SERVERS),
         ("", SERVERS),
         (None, SERVERS),
         (7, SERVERS),
     ],
 )
-async def test_only_a_client_of_the_advertised_address_gets_the_servers(gateway, dialled, expected):
+async def test_only_a_client_of_an_advertised_address_gets_the_servers(gateway, dialled, expected):
     async with serving_bolt(gateway) as port:
         wire = await port.client("reader")
         wire.say((ROUTE, {"address": dialled}, [], {}))
