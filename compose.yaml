@@ -22,7 +22,7 @@ x-environment: &environment
   # For Neo4j drivers: neo4j://127.0.0.1:7687 from the host, neo4j://node1 from a container.
   KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687
   # Containers cannot reach the advertised addresses, which are those of the host.
-  KOTOBA_BOLT_ROUTING: dialled
+  KOTOBA_BOLT_ROUTING: internal
   # Up to five servers share the machine. The .env file can set another share, or bytes.
   KOTOBA_MEMORY_BYTES_MAX: ${KOTOBA_MEMORY_BYTES_MAX:-20%}
   # Other containers can reach the port, so a server would refuse to start without this.

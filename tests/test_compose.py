@@ -65,7 +65,7 @@ def test_the_servers_form_one_cluster_that_needs_no_redirects(
         assert parse_address(node.advertised) == (service, parse_address(node.address)[1])
         assert set(node.peers) == founders
         assert node.forward
-        assert node.bolt_routing == "dialled"
+        assert node.bolt_routing == "internal"
         assert node.cluster_secret
 
 

@@ -297,7 +297,8 @@ def _dialled_routing(settings: NodeSettings) -> DialledRouting | None:
     listening, advertised = settings.bolt_address, settings.bolt_advertised
     if settings.bolt_routing == "servers" or listening is None or advertised is None:
         return None
-    return DialledRouting(listening, advertised)
+    internal = settings.advertised if settings.bolt_routing == "internal" else None
+    return DialledRouting(listening, advertised, internal)
 
 
 def _compose(

@@ -118,10 +118,12 @@ class _ProcessSettings(BaseSettings):
     bolt_advertise: str | None = setting_field(None, Subject.NETWORK)
     """Address at which drivers reach Bolt, for neo4j:// URLs. Default: --bolt-address; with
     0.0.0.0, its port at the host of --advertise."""
-    bolt_routing: Literal["servers", "dialled"] = setting_field("servers", Subject.NETWORK)
-    """What routing tables list: the ready servers, or only the address that the driver has dialled,
-    such as that of a load balancer or a tunnel. A driver that has dialled --bolt-advertise always
-    gets the servers."""
+    bolt_routing: Literal["servers", "dialled", "internal"] = setting_field(
+        "servers", Subject.NETWORK
+    )
+    """Addresses in routing tables. `servers` lists the ready servers. `dialled` lists only the
+    address in the driver's URL, such as a load balancer's, unless a server advertises it.
+    `internal` does so only if the URL names the host of --advertise."""
     allowed_hosts: TextList = setting_field((), Subject.NETWORK)
     """Comma-separated host names, without ports, by which clients also reach this server, such as a
     proxy or a container's host. A request for an unknown name gets 403 forbidden, because a web

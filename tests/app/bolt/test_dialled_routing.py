@@ -57,3 +57,11 @@ async def test_discovery_names_bolt_at_the_dialled_host(gateway, host, expected)
         document = (await client.get(f"http://{host}/")).json()
     assert document["bolt_routing"] == f"neo4j://{expected}"
     assert document["bolt_direct"] == f"bolt://{expected}"
+
+
+def test_internal_routing_keeps_only_the_clients_of_the_internal_host():
+    routing = DialledRouting("0.0.0.0:7687", SERVERS[1], internal="node2:8080")
+    assert routing.only_address("node2") == routing.beside_http("node2:8080") == "node2:7687"
+    for dialled in ("graph.localhost:7688", "virtual.example:9999", "127.0.0.1:7687", ""):
+        assert routing.only_address(dialled) is None
+        assert routing.beside_http(dialled) == SERVERS[1]
