@@ -445,7 +445,7 @@ def health_of(
         can_serve=cluster.has_replicas
         and status.membership.has_quorum
         and not cluster.fatal_failures
-        and not cluster.founded.refusals.substitutes(),
+        and not cluster.founded.refusals.fails_probes(),
     )
 
 
@@ -491,9 +491,9 @@ def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> R
 
 
 def with_refusals(cluster: ServerView, ready: ReadyStatus) -> ReadyStatus:
-    """Return readiness for a load balancer: a server that has a substitute is not ready."""
+    """Return readiness for a load balancer: a server that diverts its clients is not ready."""
     node = cluster.founded
-    if node is None or not node.refusals.substitutes():
+    if node is None or not node.refusals.fails_probes():
         return ready
     refusals = (f"this server {refusal}" for refusal in node.refusals.of(node.node_id))
     return replace(ready, is_ready=False, missing=[*ready.missing, *refusals])

@@ -68,6 +68,7 @@ from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemC
 from cluster_core.server.local_store import LocalStore
 from cluster_core.server.migration import migrate
 from cluster_core.server.quorum_guard import QuorumGuard
+from cluster_core.server.refusals import Refusals
 from cluster_core.server.repair import REPLACE, StoreRepair
 from cluster_core.server.server import Server
 from cluster_core.topology.membership.bootstrap import (
@@ -119,6 +120,7 @@ class Lifecycle:
         other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
         refusals: Callable[[], Sequence[str]],
+        is_balanced: bool,
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
@@ -162,7 +164,12 @@ class Lifecycle:
         self._was_full = False
         """True if this process reported a full disk and has reopened its store since."""
         self._surroundings = surroundings
-        self._refusals = refusals
+        self._refusals = partial(
+            Refusals,
+            causes=refusals,
+            is_available=lambda: availability_of(self.observed).is_ready,
+            is_balanced=is_balanced,
+        )
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
         self._quorum_guard: QuorumGuard | None = None

@@ -4,6 +4,9 @@ Such a server diverts its clients if it has a *substitute*: an available peer th
 clients. It then leaves the routing tables and fails its readiness probes. The best available server
 has no substitute, so a cause that all servers share takes none out of service.
 
+A server that lacks only signing keys still serves passwords and API keys. It fails its probes only
+if it is *balanced*: its routing tables name a load balancer, so nothing else can divert a driver.
+
 Servers exchange their states only while one of them refuses. A peer that has sent none is no
 substitute: it may run an earlier release, and share the cause.
 """
@@ -53,11 +56,17 @@ class Refusals:
     """``causes()`` returns keys of ``CAUSES``; ``is_available()`` is readiness apart from them."""
 
     def __init__(
-        self, rpc: PeerRpc, causes: Callable[[], Sequence[str]], is_available: Callable[[], bool]
+        self,
+        rpc: PeerRpc,
+        causes: Callable[[], Sequence[str]],
+        is_available: Callable[[], bool],
+        *,
+        is_balanced: bool,
     ) -> None:
         self._rpc = rpc
         self._causes = causes
         self._is_available = is_available
+        self._is_balanced = is_balanced
         self.own: list[str] = []
         """This server's causes at the latest check."""
         self._looks = 0
@@ -81,6 +90,10 @@ class Refusals:
             for peer, state in self._peers().items()
             if state.is_available and _severity(state.causes) < _severity(self.own)
         ]
+
+    def fails_probes(self) -> bool:
+        is_partial = self.own == ["signing_keys"]
+        return bool(self.substitutes()) and (self._is_balanced or not is_partial)
 
     def of(self, server: NodeId) -> list[str]:
         """Describe the refusals of a server, each as the predicate of a sentence."""

@@ -126,7 +126,7 @@ class Subsystems(ABC):
         on_storage_error: Callable[[KotobaError], None],
         on_removed: Callable[[], None],
         is_ready: Callable[[], bool],
-        refusals: Callable[[], Sequence[str]],
+        refusals: Callable[[PeerRpc], Refusals],
         storage_was_full: bool = False,
         first_number: int = 0,
         http_get: HttpGet | None = None,
@@ -181,7 +181,7 @@ class Subsystems(ABC):
         self._wire_backups(meta)
         self._wire_cleanup()
         self._wire_standby(meta, other_cluster)
-        self.refusals = Refusals(self.rpc, refusals, is_ready)
+        self.refusals = refusals(self.rpc)
         self._wire_housekeeping(is_ready)
 
     # Wiring, in the order of construction.

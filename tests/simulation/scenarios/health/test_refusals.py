@@ -17,6 +17,7 @@ async def in_service(world: World, *causes: str) -> list[bool]:
     nodes = world.nodes[: len(causes)]
     for node, cause in zip(nodes, causes, strict=True):
         node.cluster.node.refusals._causes = cause.split
+        node.cluster.node.refusals._is_balanced = True
     await asyncio.sleep(1.0)
     return [await node.ask(attracts_clients) for node in nodes]
 
@@ -60,4 +61,22 @@ def test_a_peer_of_an_earlier_release_is_no_substitute(monkeypatch):
         assert await in_service(world, "signing_keys", "", "") == [True, True, True]
 
     monkeypatch.setattr(Refusals, "_serve", lambda *_: asyncio.sleep(0))
+    play(0, scenario, config=IDLE)
+
+
+def test_a_server_that_lacks_only_signing_keys_passes_its_probes_unless_it_is_balanced():
+    async def check(cluster) -> None:
+        for causes, is_ready in ("signing_keys", True), ("signing_keys query_log", False):
+            cluster.node.refusals._causes = causes.split
+            await asyncio.sleep(1.0)
+            assert cluster.node.node_id not in await cluster.ready_bolt_addresses()
+            assert (await cluster.readiness()).is_ready == is_ready
+            assert (await cluster.caught_up()).is_ready == is_ready
+            health = await cluster.check_health()
+            assert (health.is_healthy, health.can_serve) == (False, is_ready)
+
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        await world.nodes[0].ask(check)
+
     play(0, scenario, config=IDLE)
