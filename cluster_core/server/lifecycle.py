@@ -63,7 +63,7 @@ from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
 from cluster_core.server.forwarding import Forwarding
-from cluster_core.server.health import ServerView, availability_of
+from cluster_core.server.health import ServerView, availability_of, catch_up_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.local_store import LocalStore
 from cluster_core.server.migration import migrate
@@ -167,7 +167,7 @@ class Lifecycle:
         self._refusals = partial(
             Refusals,
             causes=refusals,
-            is_available=lambda: availability_of(self.observed).is_ready,
+            is_available=self._can_substitute,
             is_balanced=is_balanced,
         )
         self._settings = settings
@@ -241,6 +241,10 @@ class Lifecycle:
         """Become unready, and wait up to ``seconds`` until no majority needs this server."""
         if self._node is not None and self._quorum_guard is not None:
             await self._quorum_guard.wait(seconds)
+
+    def _can_substitute(self) -> bool:
+        view = self.observed
+        return availability_of(view).is_ready and catch_up_of(view).is_ready
 
     def _is_broken(self, node: Server) -> bool:
         has_failed = node.host.storage_error is not None or bool(self.observed.fatal_failures)

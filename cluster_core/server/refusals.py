@@ -53,7 +53,10 @@ _STATE: Final = Method("refusals", _State, EMPTY, timeless=True)
 
 
 class Refusals:
-    """``causes()`` returns keys of ``CAUSES``; ``is_available()`` is readiness apart from them."""
+    """``causes()`` returns keys of ``CAUSES``; ``is_available()`` is readiness apart from them.
+
+    That includes having caught up, or a load balancer could be left without any server.
+    """
 
     def __init__(
         self,

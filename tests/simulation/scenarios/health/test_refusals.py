@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from cluster_core.catalog.servers.member_directory import MemberDirectory
+from cluster_core.server import health
 from cluster_core.server.refusals import Refusals
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
@@ -78,5 +79,16 @@ def test_a_server_that_lacks_only_signing_keys_passes_its_probes_unless_it_is_ba
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
         await world.nodes[0].ask(check)
+
+    play(0, scenario, config=IDLE)
+
+
+def test_a_peer_that_is_catching_up_is_no_substitute(monkeypatch):
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        lagging = world.nodes[2].cluster.node
+        lagging.has_caught_up = False
+        monkeypatch.setattr(health, "_arrears", lambda node: ["lags"] if node is lagging else [])
+        assert await in_service(world, "query_log", "query_log") == [True, True]
 
     play(0, scenario, config=IDLE)
