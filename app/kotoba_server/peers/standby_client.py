@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import orjson
 
 from cluster_core.errors import KotobaError, NotFound, Unavailable, Unreachable
+from kotoba_server.peers.http_get import trust_also
 
 if TYPE_CHECKING:
     import httpx
@@ -56,9 +57,8 @@ class HttpPrimaryClient:
         import httpx
 
         if self._client is None:
-            trusted = ssl.create_default_context()
-            if self._authorities is not None:
-                trusted.load_verify_locations(self._authorities)
+            authorities = self._authorities
+            trusted = trust_also(authorities) if authorities else ssl.create_default_context()
             key = {} if self._key is None else {"authorization": f"Bearer {self._key}"}
             self._client = httpx.AsyncClient(
                 headers={"content-type": QUESTION_TYPE, "accept-encoding": "identity", **key},

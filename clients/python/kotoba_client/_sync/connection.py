@@ -218,7 +218,10 @@ def _sendable(text: str, name: str) -> str:
 def _context(tls: Tls) -> ssl.SSLContext:
     if isinstance(tls, ssl.SSLContext):
         return tls
-    return ssl.create_default_context(cafile=tls)
+    context = ssl.create_default_context(cafile=tls)
+    if tls is not None:  # From Python 3.13, the flag refuses a private root without key usage.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _is_untrusted(error: BaseException | None) -> bool:
