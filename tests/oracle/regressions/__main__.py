@@ -17,7 +17,14 @@ from benchmarks.neo4j_server import LTS, Neo4jMissing, class_path_of
 from tests.oracle.cases import Case
 from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import CACHE
-from tests.oracle.regressions import contexts, interleavings, overwrites, repeated_keys, trials
+from tests.oracle.regressions import (
+    contexts,
+    interleavings,
+    operations,
+    overwrites,
+    repeated_keys,
+    trials,
+)
 from tests.oracle.regressions.workloads import workloads
 from tests.previous_release import CommitMissing
 
@@ -52,6 +59,8 @@ def main(arguments: list[str] | None = None) -> int:
         second_half = pool.submit(examine, cases=cases[1::2])
         findings = examine(cases=cases[::2])
         findings.update(second_half.result())
+        if subject is None and re.search(options.only, "operations: "):
+            findings.update(operations.examine(releases[0], trials.RELEASES[releases[0]]))
         findings.update(beside.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"

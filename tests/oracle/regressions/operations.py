@@ -1,0 +1,127 @@
+"""Compares what drivers, probes, log shippers and plugins get from servers with equal settings.
+
+The working tree may add fields to a document, but not lose or change one. Values that differ
+between two runs, such as times and ports, are compared by their form.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import httpx
+import neo4j
+
+from tests.oracle.regressions.confirmation import Deviation, Findings
+from tests.oracle.regressions.contexts import PLUGINS
+from tests.oracle.runs import bolt_url_of, kotoba_cluster
+from tests.waiting import eventually
+
+__all__ = ["differences", "examine"]
+
+_PROBES: Final = ("/", "/livez", "/readyz", "/readyz/caught-up", "/v1/health")
+_ROUTING: Final = [
+    f"CALL dbms.routing.getRoutingTable({context}, {database})"
+    for context in ("{}", "{address: 'balancer.example:7687'}")
+    for database in ("null", "'neo4j'", "'system'", "'absent'")
+]
+_VALUES: Final = (
+    "[null, true, 1, 1.0, 'é', [1, 'a'], {a: [2]}, date('2020-01-02'), duration('P1M2DT3S'),"
+    " datetime('2020-01-02T03:04:05.000000006[Europe/Oslo]'), point({x: 1, y: 2})]"
+)
+_CALLS: Final = (
+    "CALL oracle.run('CREATE (:A {n: n})-[:R {w: 0.5}]->(:A {n: 2}) RETURN n', {n: 1})",
+    "CALL oracle.run('CREATE (a:A {n: 0}) RETURN 1 / a.n', {})",
+    "CALL oracle.run('MATCH (a:A) RETURN a ORDER BY a.n', {})",
+    f"UNWIND {_VALUES} AS value RETURN oracle.echo(value), oracle.describe(value)",
+    "MATCH p = (a)-[r]->() RETURN oracle.echo(p), oracle.describe(a), oracle.describe(r)",
+    "UNWIND [4, 1, 2] AS n WITH n, oracle.invert(n) AS i WHERE n > 1 RETURN i ORDER BY n LIMIT 1",
+    "UNWIND [4, 1, 2] AS n WITH n, oracle.invert(n) AS i ORDER BY i SKIP 1 RETURN collect(n)",
+    "MATCH (a:A) WITH a, oracle.describe(a) AS old SET a.n = -a.n RETURN old ORDER BY a.n LIMIT 1",
+    *(f"RETURN oracle.invert({argument})" for argument in ("", "null", "0", "'text'")),
+    *(
+        f"SHOW {kind} YIELD name, signature, description WHERE name STARTS WITH 'oracle.'"
+        for kind in ("FUNCTIONS", "PROCEDURES")
+    ),
+)
+_LOGGED: Final = (
+    "RETURN 'https://ada:secret@files.example/a?b=c', 1.5 // comment",
+    "ALTER USER absent SET PASSWORD 'correct horse'",
+    "RETRN 'text'",
+)
+_VOLATILE: Final = ("time", "elapsedTimeMs", "source", "transactionId", "version")
+
+
+def examine(release: str, commit: str) -> Findings:
+    """Compare the working tree with a release that has plugins and a query log."""
+    findings, before, after = Findings(1), _observe(commit), _observe(None)
+    for kind in before:
+        if lines := [*differences(before[kind], after[kind])]:
+            findings.confirmed[kind] = [Deviation(kind, 1, [f"against {release}:", *lines])]
+    return findings
+
+
+def differences(before: Any, after: Any, path: str = "") -> Iterator[str]:
+    """Describe each field of ``before`` that ``after`` has lost or changed."""
+    if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
+        before, after = dict(enumerate(before)), dict(enumerate(after))
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key, value in before.items():
+            if key in after:
+                yield from differences(value, after[key], f"{path}[{key!r}]")
+            else:
+                yield f"{path}[{key!r}] is lost"
+    elif repr(before) != repr(after):
+        yield f"{path} was {before!r}, and is {after!r}"
+
+
+def _observe(commit: str | None) -> dict[str, Any]:
+    with (
+        TemporaryDirectory() as logs,
+        kotoba_cluster(commit, plugins_dir=PLUGINS, query_log_dir=logs) as cluster,
+        neo4j.GraphDatabase.driver(bolt_url_of(cluster)) as driver,
+        driver.session() as session,
+        httpx.Client(base_url=cluster.urls[0], trust_env=False, timeout=60) as http,
+    ):
+        observed = {
+            "routing tables": {text: _result(session, text) for text in _ROUTING},
+            "plugins": {text: repr(_result(session, text)) for text in _CALLS},
+            "probes": {path: _document(http.get(path)) for path in _PROBES},
+            "query log": _log_records(session, http, Path(logs, "node1.jsonl")),
+        }
+        text = json.dumps(observed).replace(cluster.nodes["node1"].bolt_address, "BOLT")
+        return json.loads(text.replace(cluster.urls[0], "HTTP"))
+
+
+def _result(session: neo4j.Session, text: str) -> object:
+    try:
+        return session.run(text).data()
+    except neo4j.exceptions.Neo4jError as error:
+        return error.code
+
+
+def _document(response: httpx.Response) -> dict[str, Any]:
+    return {"status": response.status_code, "body": _stable(response.json())}
+
+
+def _log_records(session: neo4j.Session, http: httpx.Client, log: Path) -> list[dict[str, Any]]:
+    for text in _LOGGED:
+        _result(session, text)
+        http.post("/db/neo4j/query/v2", json={"statement": text})
+    for end in (neo4j.Transaction.commit, neo4j.Transaction.rollback):
+        transaction = session.begin_transaction({"app": "shop"})
+        transaction.run("CREATE (:B {n: $n})", n=1).consume()
+        end(transaction)
+    http.post("/v1/operations", json={"op": "create_node", "properties": {}})
+    http.post("/db/neo4j/query/v2", json={"statement": "RETURN 1 AS last_record"})
+    eventually(lambda: re.search("last_record.*\n", log.read_text()), 60)
+    return [_stable(json.loads(line)) for line in log.read_text().splitlines()]
+
+
+def _stable(document: dict[str, Any]) -> dict[str, Any]:
+    volatile = document.keys() & _VOLATILE
+    return document | {key: re.sub(r"\w*\d\w*", "0", repr(document[key])) for key in volatile}
