@@ -139,6 +139,9 @@ class MembershipConfig:
 
     Re-replication starts much later, after ``node_failure_timeout_ms``."""
     forming_retry_ms: int = 100
+    may_be_sought: bool = True
+    """An empty store may be that of a wiped member, so it gives a cluster time to find it before it
+    creates its own. False for a server that can have no past."""
     heartbeat_interval_ms: int = 250
     """Has no effect in any release: heartbeats follow ``RaftConfig.tick_ms``."""
 
@@ -456,6 +459,9 @@ class KeyConfig:
     """SHA-256 of the initial admin key. Without one, the cluster is open until the first key is
     created. It is stored at bootstrap, and a joining server takes it from the cluster.
     """
+    admin_is_owner: bool = False
+    """This server accepts ``admin`` whatever the cluster stores, and so is never open. It is for a
+    cluster of one, whose key lies in its data folder."""
     first_user: tuple[str, str] | None = field(default=None, repr=False)
     """The name and password of the initial administrator. Like ``admin``, it applies only at
     bootstrap, which stores a hash."""

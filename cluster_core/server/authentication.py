@@ -100,7 +100,7 @@ class Authentication:
         It applies only at bootstrap: it may have been revoked since, while the command line of the
         servers stays the same.
         """
-        given = self._configured.admin
+        given = b"" if self._configured.admin_is_owner else self._configured.admin
         if given and not initial_cluster.admin_key:
             log.warning(
                 "this cluster was created without an admin key, and the one given now is ignored; "

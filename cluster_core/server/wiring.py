@@ -283,6 +283,7 @@ class Subsystems(ABC):
             Credentials(initial_keys(initial.admin_key), initial_accounts(initial.first_user)),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
             self.router.cluster_version,
+            initial_keys(config.keys.admin) if config.keys.admin_is_owner else (),
         )
         self.api_keys = ApiKeys(meta, self.credentials, lambda: clock.beyond(margin=0, lead=0))
         hasher = PasswordHasher(has_threads=self.search_runtime.has_threads)

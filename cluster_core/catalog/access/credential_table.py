@@ -112,6 +112,7 @@ class CredentialTable:
         founded: Credentials,
         age_ms: Callable[[], int | None],
         cluster_version: Callable[[], int],
+        local_keys: tuple[ApiKey, ...] = (),
     ) -> None:
         self._meta = meta
         self._trusted_s = config.trusted_ms / 1000
@@ -123,7 +124,8 @@ class CredentialTable:
         """The meta group's applied index that ``_table`` reflects."""
         self._stored: bytes | None = None
         self._table = self._founded
-        self._principals = Principals(founded)
+        self._local_keys = local_keys
+        self._principals = Principals(founded, local_keys)
         self._started = asyncio.get_running_loop().time()
         self._current_at: float | None = None
         """An event-loop time before which every committed change is in ``_table``."""
@@ -176,7 +178,7 @@ class CredentialTable:
     def learn(self, table: Table | None) -> None:
         """Adopt a committed table if it is newer. A response has None for an unchanged one."""
         if table is not None and table.version > self._table.version:
-            self._table, self._principals = table, Principals(table.credentials)
+            self._table, self._principals = table, Principals(table.credentials, self._local_keys)
             self._enforce()
 
     def _enforce(self) -> None:

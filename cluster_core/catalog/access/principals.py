@@ -45,15 +45,18 @@ _OF_KEY: Final[dict[Role, frozenset[Privilege]]] = {
 
 
 class Principals:
-    """An index of one version of the credentials. A user is resolved on first use."""
+    """An index of one version of the credentials. A user is resolved on first use.
 
-    def __init__(self, credentials: Credentials) -> None:
+    ``local_keys`` are valid at this server, although the cluster may not store them.
+    """
+
+    def __init__(self, credentials: Credentials, local_keys: Sequence[ApiKey] = ()) -> None:
         accounts = credentials.accounts
         self.credentials: Final = credentials
-        self.is_open: Final = credentials.is_open
+        self.is_open: Final = credentials.is_open and not local_keys
         self.users: Final = {user.name: user for user in accounts.users}
         self.roles: Final = accounts.roles_by_name()
-        self._keys = {key.id: (key, key_principal(key)) for key in credentials.keys}
+        self._keys = {key.id: (key, key_principal(key)) for key in (*credentials.keys, *local_keys)}
         for limited in accounts.limited_keys:
             key = limited.key
             self._keys[key.id] = key, key_principal(key, limited.databases)

@@ -91,12 +91,17 @@ class Identity:
     @classmethod
     def from_records(cls, records: Mapping[bytes, bytes], name: NodeName) -> Identity | None:
         """A read-only identity from a copy of its records; None unless they belong to ``name``."""
+        owner, identity = cls.find_in(records) or (None, None)
+        return identity if owner == name else None
+
+    @classmethod
+    def find_in(cls, records: Mapping[bytes, bytes]) -> tuple[NodeName, Identity] | None:
+        """Like :meth:`find`, for a copy of the records."""
         engine = MemoryEngine()
         batch = engine.batch()
         batch.put_all(RAFT, list(records), list(records.values()))
         engine.write(batch)
-        owner, identity = cls.find(engine) or (None, None)
-        return identity if owner == name else None
+        return cls.find(engine)
 
     @classmethod
     async def load(cls, engine: Engine, name: NodeName, random: Random) -> Identity:

@@ -81,10 +81,9 @@ ROUND_S_MAX: Final = 1.1
 calls continue during the next rounds, so a suspended peer delays no decision that does not need it.
 """
 
-PATIENCE_S = 2.0
+PATIENCE_S: Final = 2.0
 """The wait before silent peers are reported, since servers rarely start together. Members that
-search for a server try at least once a second, so they have found it by then too. A process whose
-servers can have no past sets it to 0.
+search for a server try at least once a second, so they have found it by then too.
 """
 
 
@@ -617,7 +616,7 @@ async def _decide(
             assert config.keys.first_user is not None
             password, cost = config.keys.first_user[1], config.keys.password_cost
             bootstrap.on_hashed(await hash_password(password, salt, cost))
-        is_patient = waited_s < PATIENCE_S
+        is_patient = config.membership.may_be_sought and waited_s < PATIENCE_S
         if not is_patient:
             bootstrap.on_silence()
         decision = bootstrap.next()
