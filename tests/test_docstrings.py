@@ -9,6 +9,7 @@ from tests.documents import ROOT
 
 PACKAGES = (
     "app/kotoba_plugin",
+    "app/kotobadb",
     "app/kotoba_server",
     "clients/python/kotoba_client",
     "cluster_core",

@@ -28,6 +28,7 @@ GATE_PROCESS_TESTS: Final = (
     "tests/clients/python/test_secure_cluster.py",
     # The main jobs: import, query, and look at the result in a browser.
     "tests/app/bolt/test_programs.py",
+    "tests/app/standalone/test_open.py::test_openers_share_a_private_server",
     "tests/clients/python/test_client.py",
     "tests/dashboard/test_first_steps.py",
     # Faults, backups and upgrades.

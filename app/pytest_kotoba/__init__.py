@@ -10,12 +10,8 @@ Pytest loads this module in every run, so it imports nothing of the database.
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
@@ -24,10 +20,11 @@ import pytest
 
 if TYPE_CHECKING:
     from kotoba_client import Client
+    from kotoba_server.standalone.child import Child
 
 __all__ = ["Database", "Servers", "kotoba_db", "kotoba_servers"]
 
-_PACKAGES: Final = frozenset({"cluster_core", "kotoba_client", "kotoba_server"})
+_PACKAGES: Final = frozenset({"cluster_core", "kotoba_client", "kotoba_server", "kotobadb"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,7 @@ class Servers:
     """Starts servers in a child process, which itself starts on first use."""
 
     def __init__(self) -> None:
-        self._child: subprocess.Popen[str] | None = None
+        self._child: Child | None = None
         self._numbers = count()
 
     @contextmanager
@@ -67,45 +64,30 @@ class Servers:
             started = self._request("start", number)
             yield Database(started["bolt_url"], started["http_url"])
         finally:
-            if self._child is not None and self._child.poll() is None:
+            if self._child is not None and self._child.is_running:
                 self._request("stop", number)
 
     def close(self) -> None:
         """End the child process. Its servers have nothing to save."""
         child, self._child = self._child, None
         if child is not None:
-            with suppress(BrokenPipeError), child:
-                child.kill()
+            child.kill()
 
     def _request(self, action: str, number: int) -> dict[str, Any]:
-        if self._child is None or self._child.poll() is not None:
+        from kotoba_server.standalone.child import Child
+
+        if self._child is None or not self._child.is_running:
             self.close()
-            self._child = _spawn()
-        assert self._child.stdin is not None
-        assert self._child.stdout is not None
+            self._child = Child("scratch_servers")
         try:
-            print(action, number, file=self._child.stdin, flush=True)
-            line = self._child.stdout.readline()
+            reply = self._child.request({"action": action, "number": number})
         except BaseException:  # After Ctrl-C or a timeout, the next line would be a stale reply.
             self.close()
             raise
-        if not line:
+        if reply is None:
             self.close()
             pytest.fail("the Kotoba server ended; see the captured stderr", pytrace=False)
-        reply: dict[str, Any] = json.loads(line)
         return reply
-
-
-def _spawn() -> subprocess.Popen[str]:
-    """Start the child in its own session, so that after Ctrl-C it still serves teardowns."""
-    return subprocess.Popen(
-        [sys.executable, "-P", "-m", "kotoba_server.daemon.scratch_servers"],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        env={"OPENBLAS_NUM_THREADS": "1", **os.environ},
-        text=True,
-        start_new_session=True,
-    )
 
 
 @pytest.fixture(scope="session")

@@ -128,7 +128,6 @@ def test_databases_exist_side_by_side_and_a_crashed_child_is_replaced():
             assert first.cypher("MATCH (n) RETURN n.a AS a") == [{"a": 1}]
             assert second.cypher("MATCH (n) RETURN n") == []
             servers._child.kill()
-            servers._child.wait()
         with servers.database() as third:
             assert third.cypher("RETURN 1 AS one") == [{"one": 1}]
 

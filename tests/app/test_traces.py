@@ -8,7 +8,7 @@ import pytest
 from opentelemetry import propagate, trace
 
 from kotoba_server.command_errors import CommandFailed
-from kotoba_server.daemon.serve import _start_traces
+from kotoba_server.daemon.process import _start_traces
 from kotoba_server.traces import start_traces
 
 

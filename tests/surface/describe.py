@@ -32,9 +32,10 @@ PUBLIC_MODULES: Final = (
     "cluster_core.errors",
     "kotoba_client",
     "kotoba_plugin",
+    "kotobadb",
 )
 SEPARATOR: Final = " > "
-_PACKAGES: Final = ("app", "cluster_core", "kotoba_")
+_PACKAGES: Final = ("app", "cluster_core", "kotoba_", "kotobadb")
 
 Fact = tuple[tuple[str, ...], str]
 Surface = dict[str, str]

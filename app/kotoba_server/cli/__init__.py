@@ -7,8 +7,6 @@ commands.
 
 from __future__ import annotations
 
-import atexit
-import gc
 import os
 import re
 import sys
@@ -22,6 +20,7 @@ from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
 from kotoba_server.cli.output_encoding import escape_unencodable_output
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.process_tuning import tune_process
 
 __all__ = ["Used", "client", "run", "server", "used"]
 
@@ -38,7 +37,7 @@ def server() -> None:
     if sys.platform == "win32" or find_spec("resource") is None:
         message = "a server needs Linux or macOS; on Windows, use WSL 2 or a container"
         raise SystemExit(_complain("kotoba-cluster", message, 1))
-    _tune_process()
+    tune_process()
     from kotoba_server.cli.server import server_app
 
     raise SystemExit(run(server_app, "kotoba-cluster", sys.argv[1:]))
@@ -46,20 +45,10 @@ def server() -> None:
 
 def client() -> None:
     """The entry point of ``kotoba``."""
-    _tune_process()
+    tune_process()
     from kotoba_server.cli.client import client_app
 
     raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
-
-
-def _tune_process() -> None:
-    """Avoid work that a process of its own does not need. Call this before the heavy imports."""
-    # Keep httpx from importing its own command line, which takes 0.1 s.
-    sys.modules["httpx._main"] = None  # type: ignore[assignment]
-    # Frequent garbage collection took a seventh of the time of starting, and of ``kotoba import``.
-    # The middle generation stays small, since collecting a million objects stalls a server 0.3 s.
-    gc.set_threshold(50_000, 1, 350)
-    atexit.register(gc.freeze)  # the last collection would only delay the exit
 
 
 def run(app: typer.Typer, name: str, arguments: list[str]) -> int:

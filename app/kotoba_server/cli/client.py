@@ -18,13 +18,14 @@ from kotoba_server.cli.indexes import indexes_app
 from kotoba_server.cli.keys import keys_app
 from kotoba_server.cli.members import members_app, partitions_app
 from kotoba_server.cli.neo4j_admin import ImportCommand
+from kotoba_server.cli.open_folder import open_folder
 from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
 from kotoba_server.cli.statements import statements_app
 from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.command_errors import CommandFailed, Misused
-from kotoba_server.connection.connect import connect
+from kotoba_server.connection.connect import connect, connect_folder
 from kotoba_server.connection.database import use_database, use_options
 
 __all__ = ["client_app"]
@@ -49,6 +50,14 @@ def _client(
             help="Any server of the cluster; if repeated, the first that is ready. Also "
             "KOTOBA_URL, with commas.  [http://127.0.0.1:8080]",
             metavar="URL",
+        ),
+    ] = None,
+    folder: Annotated[
+        str | None,
+        typer.Option(
+            help="Use the graph in this folder, instead of a cluster. Its server starts and stops "
+            "as needed. cypher and import create a missing folder.",
+            metavar="PATH",
         ),
     ] = None,
     database: Annotated[
@@ -118,7 +127,13 @@ def _client(
     if len(set(database or ())) > 1 and command != "keys":
         raise Misused("give --database only once")
     context.call_on_close(lambda: use_options({}))
-    context.obj = connect(context.params)
+    if folder is None:
+        context.obj = connect(context.params)
+    elif command == "open":
+        raise Misused("open takes its folder without --folder")
+    elif set(context.help_option_names).isdisjoint(context.meta["arguments"]):
+        may_create = command in ("cypher", "import")
+        context.obj = context.with_resource(connect_folder(context.params, may_create=may_create))
     if database and command == "import":
         names = [argument.partition("=")[0] for argument in context.meta["arguments"]]
         use_database(database[0].lower(), is_optional="--database" in names[names.index(command) :])
@@ -336,6 +351,7 @@ def _distribution(
 
 
 client_app.command("cypher")(cypher)
+client_app.command("open")(open_folder)
 client_app.command("delete")(delete)
 client_app.command("import", cls=ImportCommand)(import_)
 client_app.command("export")(export)

@@ -15,6 +15,7 @@ _SECTIONS: Final = {
         "cypher",
         "import",
         "export",
+        "open",
         "delete",
         "indexes",
         "transactions",

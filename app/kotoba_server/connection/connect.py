@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit
 
 from kotoba_server.client_settings import ClientSettings, SettingError, option_of
-from kotoba_server.command_errors import CommandFailed, warn
+from kotoba_server.command_errors import CommandFailed, Misused, warn
 from kotoba_server.connection.credentials import Credentials, use_credentials
 from kotoba_server.connection.database import use_database, use_options
 
-__all__ = ["connect"]
+if TYPE_CHECKING:
+    from kotoba_server.standalone.openers import FolderOpener
+
+__all__ = ["connect", "connect_folder", "held_open"]
 
 
 def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
@@ -40,6 +45,35 @@ def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
     from kotoba_server.connection.single_request import first_in_reach
 
     return first_in_reach(urls)
+
+
+@contextmanager
+def connect_folder(given: Mapping[str, Any], *, may_create: bool) -> Iterator[str]:
+    """Like :func:`connect`, for ``--folder``. Variables with another cluster's login are unused."""
+    folder = given["folder"]
+    if given.get("url"):
+        raise Misused("--folder does not go with --url")
+    if not (may_create or os.path.exists(os.path.expanduser(folder))):
+        raise CommandFailed(f"--folder: {folder} does not exist", exit_code=2)
+    with held_open(folder, {}) as opener:
+        url = connect({**given, "url": [opener.endpoints().http_url]})
+        if not (given.get("user") or given.get("key_file")):
+            use_credentials({"api_key": opener.key})
+        use_options({"--folder": folder, **_repeated_options(given, [], {})})
+        yield url
+
+
+@contextmanager
+def held_open(folder: str, settings: Mapping[str, Any]) -> Iterator[FolderOpener]:
+    """Keep the server of a folder running. Raises CommandFailed."""
+    from kotoba_server.standalone.folder import CannotOpen
+    from kotoba_server.standalone.openers import FolderOpener
+
+    try:
+        with closing(FolderOpener(folder, settings, warn)) as opener:
+            yield opener
+    except CannotOpen as error:
+        raise CommandFailed(str(error)) from None
 
 
 def _repeated_options(

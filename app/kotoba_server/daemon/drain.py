@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from kotoba_server.gateway.main import Gateway
     from kotoba_server.http.server import EmbeddedServer
 
-__all__ = ["DRAINED", "DRAIN_REQUEST", "STOP_S_MAX", "drain"]
+__all__ = ["DRAINED", "DRAIN_REQUEST", "DRAIN_S", "STOP_S_MAX", "drain"]
 
 DRAIN_S: Final = 20.0
 """Time for requests, open transactions and results to finish."""
@@ -33,7 +33,9 @@ DRAINED: Final = "drained"
 """The sd_notify status with which it responds."""
 
 
-async def drain(cluster: KotobaCluster, gateway: Gateway, server: EmbeddedServer) -> None:
+async def drain(
+    cluster: KotobaCluster, gateway: Gateway, server: EmbeddedServer, patience_s: float
+) -> None:
     """Return as soon as no client has unfinished work, or when its time is up."""
 
     def is_busy() -> bool:
@@ -42,7 +44,7 @@ async def drain(cluster: KotobaCluster, gateway: Gateway, server: EmbeddedServer
     await cluster.lifecycle.hand_over()
     gateway.refuse_new_work()
     await server.close_session_ports()
-    await _wait_while(is_busy, DRAIN_S)
+    await _wait_while(is_busy, patience_s)
     cluster.lifecycle.abort_transactions()
     server.abort_sessions()
     await _wait_while(is_busy, COMMITS_S)

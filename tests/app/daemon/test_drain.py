@@ -25,7 +25,7 @@ class Server:
     async def begin_drain(self):
         transport = self.cluster.lifecycle._transport
         task = asyncio.create_task(
-            drain.drain(self.cluster, transport.app, transport.client_server)
+            drain.drain(self.cluster, transport.app, transport.client_server, drain.DRAIN_S)
         )
         while not transport.app.is_draining:  # noqa: ASYNC110
             await asyncio.sleep(0.01)

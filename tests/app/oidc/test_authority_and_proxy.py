@@ -8,8 +8,8 @@ import pytest
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.client_settings import SettingError
+from kotoba_server.daemon.composition import _single_sign_on
 from kotoba_server.daemon.dev_cluster import HOST
-from kotoba_server.daemon.serve import _single_sign_on
 from kotoba_server.gateway.access import identity_provider
 from kotoba_server.peers.http_get import trust_also
 from kotoba_server.settings.loading import load_settings

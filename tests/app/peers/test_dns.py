@@ -10,7 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
-from kotoba_server.daemon.serve import _loop_factory
+from kotoba_server.daemon.process import _loop_factory
 
 
 def test_a_hanging_lookup_is_issued_once_and_blocks_nothing(

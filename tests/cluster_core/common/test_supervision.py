@@ -173,6 +173,9 @@ SERVER_CODE = (
     "app/kotoba_server/bolt",
     "app/kotoba_server/gateway",
     "app/kotoba_server/peers",
+    "app/kotoba_server/daemon/composition.py",
+    "app/kotoba_server/daemon/opened_server.py",
+    "app/kotoba_server/daemon/process.py",
     "app/kotoba_server/daemon/serve.py",
 )
 

@@ -6,7 +6,6 @@ import os
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from cluster_core.topology.membership import bootstrap
 from kotoba_server.client_settings import variable_of
 from kotoba_server.daemon.serve import serve
 
@@ -28,6 +27,5 @@ def serve_for_tests(address: str | None, bolt_address: str, *, insecure: bool) -
         name: value for name, value in _DEFAULTS.items() if not os.environ.get(variable_of(name))
     }
     network = {"address": address, "bolt_address": bolt_address, "insecure": insecure or None}
-    bootstrap.PATIENCE_S = 0.0  # No cluster can be searching for this server.
     with TemporaryDirectory(prefix="kotoba-test-") as folder:
-        serve({**defaults, **network, "data_dir": folder, "peers": ()})
+        serve({**defaults, **network, "data_dir": folder, "peers": ()}, is_standalone=True)

@@ -1,0 +1,107 @@
+"""The files by which several processes share the server of one data folder.
+
+They rest on ``flock``, which the kernel releases however a process ends. So no process id is ever
+trusted, and neither a crash nor a copy of the folder leaves anything to clean up.
+
+===========  ========================  ==========================================================
+File         Locked by                 Meaning
+===========  ========================  ==========================================================
+``openers``  Each opener, shared       The server stops once it gets this lock exclusively. It
+                                       keeps the lock until it exits, so a late opener waits for
+                                       the stop, and then starts a new server.
+``server``   The server, for its life  The opener that gets this lock empties the file, and
+                                       passes the lock to a new server. That writes its
+                                       ``Manifest`` into the file when it is ready.
+``mutex``    An opener, briefly        Testing a lock means taking it, so openers take turns.
+===========  ========================  ==========================================================
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any, Final, NamedTuple
+
+__all__ = ["CannotOpen", "Endpoints", "Manifest", "SharedFolder", "try_lock"]
+
+_STATE: Final = "kotoba-open"
+
+
+class CannotOpen(Exception):
+    """A folder or a setting is refused, or the server has not started."""
+
+
+class Endpoints(NamedTuple):
+    http_url: str
+    bolt_url: str
+
+
+class Manifest(NamedTuple):
+    """A server's description of itself. Other releases read it, so fields may only be added."""
+
+    folder: str | None
+    given: dict[str, Any]
+    """The settings that its opener chose."""
+    settings: dict[str, Any]
+    """The value of each setting that an opener may choose."""
+
+    @property
+    def endpoints(self) -> Endpoints:
+        address, bolt_address = self.settings["address"], self.settings["bolt_address"]
+        return Endpoints(f"http://{address}", f"bolt://{bolt_address}")
+
+    @classmethod
+    def parse(cls, content: bytes) -> Manifest | None:
+        """Return None for a file that is empty, or only partly written."""
+        try:
+            fields = json.loads(content)
+        except ValueError:
+            return None
+        return cls(*(fields[name] for name in cls._fields))
+
+
+class SharedFolder:
+    def __init__(self, path: Path) -> None:
+        self.path: Final = path
+        self.state: Final = path / _STATE
+        self.key_file: Final = path / "admin-key"
+
+    def open(self, name: str) -> IO[bytes]:
+        """Open a file to read or append. Each call has its own lock, even in one process."""
+        descriptor = os.open(self.state / name, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+        return open(descriptor, "r+b", buffering=0)
+
+    @contextmanager
+    def mutex(self) -> Iterator[None]:
+        with self.open("mutex") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            try:
+                yield
+            finally:
+                fcntl.flock(file, fcntl.LOCK_UN)  # another thread may have forked meanwhile
+
+    def contains(self, name: str, file: IO[bytes]) -> bool:
+        """Return False if the folder was moved or deleted since ``file`` was opened."""
+        try:
+            return os.path.samestat(os.stat(self.state / name), os.fstat(file.fileno()))
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+
+    def is_stopping(self) -> bool:
+        """Return True if a server runs, but has no opener. The caller holds the mutex."""
+        with self.open("server") as server, self.open("openers") as openers:
+            if try_lock(server):
+                return False
+            return try_lock(openers) or not try_lock(openers, fcntl.LOCK_SH)
+
+
+def try_lock(file: IO[bytes] | int, mode: int = fcntl.LOCK_EX) -> bool:
+    try:
+        fcntl.flock(file, mode | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -1,0 +1,192 @@
+"""Openers: each keeps a server running until it is closed, or its process ends.
+
+Every method may raise CannotOpen. ``folder.py`` has the protocol among the openers of one folder.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import secrets
+import signal
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Any, Final
+
+from cluster_core.common.durable_files import write_atomically
+from kotoba_server.private_files import close_to_others
+from kotoba_server.standalone.child import Child
+from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, try_lock
+
+__all__ = ["FolderOpener", "MemoryOpener"]
+
+_SERVER: Final = "opened_server"
+_POLL_S: Final = 0.01
+_LOG_BYTES_MAX: Final = 4 << 20
+"""A longer log is emptied when the next server starts."""
+_LOG_TAIL_BYTES: Final = 2_000
+
+
+class MemoryOpener:
+    """The only opener of a server without a folder. The server ends with its standard input."""
+
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        self.key: Final = secrets.token_hex()
+        self._owner = os.getpid()
+        request = {"folder": None, "key": self.key, "given": _normalized(settings)}
+        with _os_errors("a graph in memory"), TemporaryFile() as log, ExitStack() as undo:
+            self._child = Child(_SERVER, log)
+            undo.callback(self._child.kill)
+            self._endpoints = _start(self._child, request, log, 0).endpoints
+            undo.pop_all()
+
+    def endpoints(self) -> Endpoints:
+        if os.getpid() == self._owner and not self._child.is_running:
+            raise CannotOpen("the server has ended, and with it the graph in memory")
+        return self._endpoints
+
+    def close(self) -> None:
+        if os.getpid() == self._owner:
+            self._child.kill()
+
+
+class FolderOpener:
+    """One of any number of openers of a folder. ``warn`` announces the upgrade of a format."""
+
+    def __init__(
+        self, path: str | os.PathLike[str], settings: Mapping[str, Any], warn: Callable[[str], None]
+    ) -> None:
+        if not os.fspath(path):
+            raise CannotOpen("the folder's name is empty")
+        self._folder = folder = SharedFolder(Path(path).expanduser().resolve())
+        self._given, self._warn = dict(settings), warn
+        self._is_checked = False
+        with _os_errors(folder.path), ExitStack() as undo:
+            if not folder.state.is_dir():
+                self._check()
+                folder.state.mkdir(mode=0o700, parents=True, exist_ok=True)
+                close_to_others(folder.path)
+            self._hold = undo.enter_context(folder.open("openers"))
+            fcntl.flock(self._hold, fcntl.LOCK_SH)
+            manifest = self._attach()
+            self._require_agreement(manifest)
+            self.key: Final = self._read_key()
+            undo.pop_all()
+        self._given = manifest.given  # for a successor of this server
+
+    def endpoints(self) -> Endpoints:
+        """Return the addresses of the server. If it has died, start another one first."""
+        with _os_errors(self._folder.path):
+            return self._attach().endpoints
+
+    def close(self) -> None:
+        """Release the folder. The last opener returns when the server has stopped."""
+        if self._hold.closed:
+            return
+        with self._hold, _os_errors(self._folder.path), suppress(FileNotFoundError):
+            if self._folder.contains("openers", self._hold):
+                with self._folder.mutex():
+                    self._hold.close()
+                    while self._folder.is_stopping():
+                        time.sleep(_POLL_S)
+
+    def _attach(self) -> Manifest:
+        folder = self._folder
+        while folder.contains("openers", self._hold):
+            with folder.open("server") as server:
+                with folder.mutex():
+                    is_vacant, content = try_lock(server), server.read()
+                    if is_vacant and content:
+                        server.truncate(0)
+                manifest = Manifest.parse(content)
+                if is_vacant:
+                    return self._start(server, manifest)
+            if manifest is not None:
+                return self._reachable(manifest)
+            time.sleep(_POLL_S)  # another opener is starting the server
+        raise CannotOpen(f"{folder.path} was moved or deleted while it was open")
+
+    def _reachable(self, manifest: Manifest) -> Manifest:
+        served, path = manifest.folder or "", self._folder.path
+        if os.path.exists(served) and path.samefile(served):
+            return manifest
+        raise CannotOpen(f"{path} is open as {served}: in another container, or before a move")
+
+    def _start(self, server: IO[bytes], crashed: Manifest | None) -> Manifest:
+        self._check()
+        path, lock = str(self._folder.path), server.fileno()
+        if not self._folder.key_file.exists():
+            write_atomically(self._folder.key_file, f"{secrets.token_hex()}\n".encode())
+            close_to_others(self._folder.key_file)
+        request = {"folder": path, "key": self._read_key(), "given": self._given, "lock": lock}
+        if crashed is not None and crashed.folder == path:  # its drivers may still be dialling
+            request["preferred"] = crashed.settings
+        with self._folder.open("server.log") as log:
+            if (logged := log.seek(0, os.SEEK_END)) > _LOG_BYTES_MAX:
+                logged = log.truncate(0)
+            child = Child(_SERVER, log, [lock])
+            server.close()
+            try:
+                return _start(child, request, log, logged)
+            finally:
+                child.detach()
+
+    def _check(self) -> None:
+        from kotoba_server.standalone.store_checks import check_before_start
+
+        if not self._is_checked:
+            self._given = _normalized(self._given)
+            check_before_start(self._folder, self._given, self._warn)
+            self._is_checked = True
+
+    def _read_key(self) -> str:
+        return self._folder.key_file.read_text(errors="replace").strip()
+
+    def _require_agreement(self, manifest: Manifest) -> None:
+        def differing(settings: Mapping[str, Any]) -> list[str]:
+            return [
+                f"{name}={manifest.settings.get(name)!r}, not {value!r}"
+                for name, value in settings.items()
+                if value is not None and value != manifest.settings.get(name)
+            ]
+
+        if differing(self._given) and (found := differing(_normalized(self._given))):
+            raise CannotOpen(
+                f"{self._folder.path} is already open with {'; '.join(found)}. Leave the setting "
+                "out, or close the folder everywhere first"
+            )
+
+
+def _normalized(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Validate settings. Importing their model takes longer than the rest of attaching."""
+    if not (given := {name: value for name, value in settings.items() if value is not None}):
+        return {}
+    from kotoba_server.standalone.options import normalized
+
+    return normalized(given)
+
+
+def _start(child: Child, request: Mapping[str, Any], log: IO[bytes], logged: int) -> Manifest:
+    """Wait until the server is ready. ``logged`` is the size of its log before it began."""
+    reply = child.request(request)
+    if reply is not None and "error" not in reply:
+        return Manifest(**reply)
+    code = child.wait()
+    if reply is not None:
+        raise CannotOpen(reply["error"])
+    cause = signal.strsignal(-code) if code < 0 else f"exit code {code}"
+    log.seek(max(logged, log.seek(0, os.SEEK_END) - _LOG_TAIL_BYTES))
+    last_lines = log.read().decode(errors="replace")
+    raise CannotOpen(f"the server ended while it started ({cause})\n{last_lines}".strip())
+
+
+@contextmanager
+def _os_errors(subject: object) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise CannotOpen(f"cannot open {subject}: {reason}") from error

@@ -1,0 +1,88 @@
+"""The client's connection to an open graph, which follows its server across crashes and forks."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Final
+
+import httpx
+
+from kotoba_client import KotobaError
+from kotoba_client._sync.connection import Connection
+
+if sys.platform == "win32":
+    raise ImportError("kotobadb needs Linux or macOS; on Windows, use WSL 2")
+
+from kotoba_server.standalone.folder import CannotOpen, Endpoints
+from kotoba_server.standalone.openers import FolderOpener, MemoryOpener
+
+__all__ = ["OpenFailed", "OpenedConnection"]
+
+_OPEN: Final[set[OpenedConnection]] = set()
+
+
+class OpenFailed(KotobaError):
+    """A folder or a setting was refused, or the server could not start. The message says why."""
+
+    __module__ = "kotobadb"
+
+
+class OpenedConnection(Connection):
+    def __init__(
+        self,
+        path: str | os.PathLike[str] | None,
+        settings: Mapping[str, Any],
+        warn: Callable[[str], None],
+    ) -> None:
+        self._place = "in memory" if path is None else repr(os.fspath(path))
+        with _public_errors():
+            opener = MemoryOpener(settings) if path is None else FolderOpener(path, settings, warn)
+            super().__init__([opener.endpoints().http_url], opener.key, None, None, None)
+        self._opener, self.key = opener, opener.key
+        _OPEN.add(self)
+
+    def __str__(self) -> str:
+        return f"{self._place}, {self.cluster.given[0] if self in _OPEN else 'closed'}"
+
+    def endpoints(self) -> Endpoints:
+        if self not in _OPEN:
+            raise OpenFailed("this graph was closed; open it again")
+        with _public_errors():
+            return self._opener.endpoints()
+
+    def recognise(self, url: str) -> None:
+        """Look for the server before each attempt: the port of a dead one may be anybody's now."""
+        if url != (current := self.endpoints().http_url):
+            self.cluster.given = [current]
+            raise httpx.ConnectError(f"the server has moved to {current}")
+
+    def close(self) -> None:
+        _OPEN.discard(self)
+        super().close()
+        with _public_errors():
+            self._opener.close()
+
+    def leave_sockets_to_parent(self) -> None:
+        super().__init__(self.cluster.given, self.key, None, self.session, None)
+
+
+@contextmanager
+def _public_errors() -> Iterator[None]:
+    try:
+        yield
+    except CannotOpen as error:
+        raise OpenFailed(str(error)) from error.__cause__
+
+
+def _for_all(action: Callable[[OpenedConnection], None]) -> None:
+    for connection in list(_OPEN):
+        action(connection)
+
+
+# The folder can then be copied as soon as its program has exited.
+atexit.register(_for_all, OpenedConnection.close)
+os.register_at_fork(after_in_child=lambda: _for_all(OpenedConnection.leave_sockets_to_parent))

@@ -1,0 +1,187 @@
+"""Tests ``kotobadb.open`` with real servers."""
+
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import httpx
+import neo4j
+import pytest
+
+import kotobadb
+from kotoba_client import Client, Forbidden
+from tests.app.standalone.observed import servers_of
+from tests.formats.folder import opened, unpack
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+
+def count(db):
+    return db.cypher("MATCH (n) RETURN count(n)").rows[0][0]
+
+
+def assert_needs_the_key(db):
+    for auth in (None, ("neo4j", "wrong")):
+        answer = httpx.post(f"{db.http_url}/v1/cypher", json={"statement": "RETURN 1"}, auth=auth)
+        assert answer.status_code == 401
+        with (
+            neo4j.GraphDatabase.driver(db.bolt_url, auth=auth) as driver,
+            pytest.raises(neo4j.exceptions.AuthError),
+        ):
+            driver.verify_connectivity()
+
+
+@contextmanager
+def other_process(folder, program):
+    program = f"import kotobadb, os, sys\ndb = kotobadb.open({folder and str(folder)!r})\n{program}"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, "-c", program], start_new_session=True, **pipes) as run:
+        yield run
+
+
+async def test_openers_share_a_private_server_and_leave_a_folder_that_moves(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KOTOBA_PEERS", "not an address")
+    folder = tmp_path / ("グラフ 'a' " + "long" * 40)
+    with kotobadb.open(folder, import_dir="files") as first:
+        first.cypher("CREATE ()")
+        assert_needs_the_key(first)
+        assert not any(path.stat().st_mode & 0o077 for path in (folder, *folder.rglob("*")))
+        with pytest.raises(kotobadb.OpenFailed, match="with lock_waits='yield', not 'hold'"):
+            kotobadb.open(folder, lock_waits="hold")
+        second = kotobadb.open(folder.name, import_dir=tmp_path / "files", partition_count="1")
+        servers = servers_of(folder)
+    with second, neo4j.GraphDatabase.driver(second.bolt_url, auth=second.auth) as driver:
+        driver.execute_query("CREATE ()")
+        assert servers_of(folder) == servers != []
+        assert second.auth[1] not in repr(second)
+    assert servers_of(folder) == []
+    assert sum(path.stat().st_size for path in folder.rglob("*")) < 20_000_000
+    with pytest.raises(kotobadb.OpenFailed, match="was closed"):
+        count(first)
+    with kotobadb.open(folder.rename(tmp_path / "moved")) as moved:
+        assert count(moved) == 2
+
+
+def test_a_graph_in_memory_leaves_no_file_and_has_users_and_databases(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with kotobadb.open() as db:
+        assert_needs_the_key(db)
+        db.cypher("CREATE DATABASE sales WAIT")
+        db.cypher("CREATE USER guest SET PASSWORD 'long enough' CHANGE NOT REQUIRED")
+        db.cypher("GRANT ROLE reader TO guest")
+        db.cypher("USE sales CREATE ()")
+        with Client(db.http_url, user="guest", password="long enough", database="sales") as guest:
+            assert (count(db), count(guest)) == (0, 1)
+            with pytest.raises(Forbidden):
+                guest.cypher("CREATE ()")
+    assert not any(tmp_path.iterdir())
+
+
+def test_a_graph_in_memory_ends_with_its_killed_opener():
+    with other_process(None, "print(db.http_url, flush=True); input()") as opener:
+        port = httpx.URL(opener.stdout.readline().strip()).port
+        opener.kill()
+
+    def is_closed():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port))
+
+    eventually(is_closed, 60)
+
+
+def test_the_server_outlives_an_interrupt_and_its_first_opener(tmp_path):
+    with other_process(tmp_path, "print(flush=True); input()") as first:
+        first.stdout.readline()
+        servers = servers_of(tmp_path)
+        with other_process(tmp_path, "print(flush=True); input()") as last:
+            last.stdout.readline()
+            os.killpg(first.pid, signal.SIGINT)
+            assert first.communicate() == ("", None), "the server holds none of its pipes"
+            assert servers_of(tmp_path) == servers
+            last.kill()
+    eventually(lambda: not servers_of(tmp_path), 60, "the stop")
+
+
+def test_a_killed_server_returns_with_its_settings_and_if_possible_its_ports(tmp_path):
+    def kill():
+        os.kill(*servers_of(tmp_path), signal.SIGKILL)
+        eventually(lambda: not servers_of(tmp_path), 60)
+
+    with kotobadb.open(tmp_path, lock_waits="hold"), kotobadb.open(tmp_path) as db:
+        db.cypher("CREATE ()")
+        urls = db.http_url, db.bolt_url
+        kill()
+        assert (count(db), db.http_url, db.bolt_url) == (1, *urls)
+        kotobadb.open(tmp_path, lock_waits="hold").close()
+        kill()
+        with eventually(lambda: listener_at(urls[0]), 60) as stranger:
+            assert count(db) == 1
+            stranger.setblocking(False)
+            with pytest.raises(BlockingIOError):  # it was never sent the key
+                stranger.accept()
+
+
+def listener_at(url):
+    try:
+        return socket.create_server(("127.0.0.1", httpx.URL(url).port))
+    except OSError:
+        return None
+
+
+def test_forked_children_get_their_own_answers(tmp_path):
+    program = """
+import multiprocessing
+def echo(number): return db.cypher("RETURN $n", {"n": number}).rows[0][0]
+echo(0)
+with multiprocessing.get_context("fork").Pool(3) as pool:
+    print(pool.map(echo, range(60), 1) == [*range(60)], echo(7))
+"""
+    with other_process(tmp_path, program) as parent:
+        assert parent.communicate()[0] == "True 7\n"
+    assert servers_of(tmp_path) == []
+
+
+def test_the_server_of_a_deleted_folder_leaves_its_successor_alone(tmp_path):
+    folder = tmp_path / "graph"
+    with kotobadb.open(folder) as old:
+        old.cypher("CREATE ()")
+        shutil.rmtree(folder.rename(tmp_path / "deleted"))
+        with kotobadb.open(folder) as new:
+            with pytest.raises(kotobadb.OpenFailed, match="moved or deleted"):
+                count(old)
+            assert (count(new), servers_of(tmp_path / "deleted")) == (0, [])
+
+
+def test_an_error_at_start_reaches_the_caller(tmp_path):
+    folder = tmp_path / "graph"
+    (tmp_path / "broken.py").write_text("import no_such_library")
+    with pytest.raises(kotobadb.OpenFailed, match=r"(?s)plugins_dir: .*no_such_library"):
+        kotobadb.open(folder, plugins_dir=tmp_path)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as taken,
+        pytest.raises(kotobadb.OpenFailed, match=r"bolt_address: .* in use"),
+    ):
+        kotobadb.open(folder, bolt_address=f"127.0.0.1:{taken.getsockname()[1]}")
+    with kotobadb.open(folder) as db:
+        assert count(db) == 0
+
+
+def test_an_older_servers_folder_opens_with_a_warning(tmp_path):
+    with pytest.warns(kotobadb.FormatUpgradeWarning):
+        db = kotobadb.open(unpack("format-10", tmp_path))
+    with db:
+        assert count(db) > 0
+
+
+async def test_the_key_guards_an_open_cluster_without_being_stored(tmp_path):
+    async with opened(tmp_path):
+        pass
+    with kotobadb.open(tmp_path) as db:
+        assert_needs_the_key(db)
+        assert db.request("GET", "/v1/keys")["keys"] == []
