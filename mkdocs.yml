@@ -45,6 +45,7 @@ nav:
       - TypeScript client: use/typescript-client.md
       - use/databases.md
       - use/dashboard.md
+      - use/folders.md
       - use/embedding.md
   - Operate:
       - operate/checklist.md
