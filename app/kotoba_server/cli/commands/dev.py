@@ -33,7 +33,13 @@ _PLAIN_WIDTH: Final = 100
 _BOLT_PORT: Final = 7687
 """The default port of Neo4j's drivers."""
 _FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
-_INHERITED: Final = (*_FIRST_USER, "KOTOBA_OIDC_CA", "KOTOBA_OIDC_PROXY")
+_INHERITED: Final = (
+    *_FIRST_USER,
+    "KOTOBA_OIDC_CA",
+    "KOTOBA_OIDC_PROXY",
+    "KOTOBA_PLUGIN_VARIABLES",
+    "KOTOBA_QUERY_LOG_MASK_LITERALS",
+)
 """The variables that the servers inherit."""
 
 
