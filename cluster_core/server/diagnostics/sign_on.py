@@ -38,7 +38,8 @@ def oidc_unreachable(facts: Facts) -> Iterator[Issue]:
             code="oidc_unreachable",
             severity="warning",
             summary=f"{listed(nodes)} cannot fetch from the identity provider {provider}: {reason}",
-            action="Restore the provider or correct --oidc-file; known keys work for an hour",
+            action="Restore the provider, or correct --oidc-file, --oidc-ca or --oidc-proxy; "
+            "known keys work for an hour",
             command="kotoba issues --watch",
             nodes=nodes,
         )
