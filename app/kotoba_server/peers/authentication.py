@@ -32,7 +32,7 @@ Without a secret the same protocol runs with a publicly known key and authentica
 from __future__ import annotations
 
 import hmac
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from hashlib import scrypt, sha256
 from secrets import token_hex
 from typing import Final, NamedTuple
@@ -54,6 +54,10 @@ are kept to detect replays: 3 MB.
 """
 
 _NONCE_BYTES: Final = 16
+_KEY_WITHOUT_SECRET: Final = bytes.fromhex(
+    "25e7a225f0e18a4f2d0d479de79ea173fc8d855dbfed99ac52a526b52f555267"
+)
+"""The publicly known key, ``_key_of("")``."""
 
 
 class VerifiedProof(NamedTuple):
@@ -72,7 +76,12 @@ class ClusterSecret:
     """The key shared by all servers. Its proofs are printable, because they travel in headers."""
 
     def __init__(self, secret: str) -> None:
-        self._key = _key_of(secret)
+        self._secret = secret
+
+    @cached_property
+    def _key(self) -> bytes:
+        """Derived on first use, so a server without peers never spends the 50 ms."""
+        return _key_of(self._secret) if self._secret else _KEY_WITHOUT_SECRET
 
     def ask(self, challenge: bytes, path: str, body: bytes) -> bytes:
         """Return the proof for one request."""

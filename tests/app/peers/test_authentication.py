@@ -59,3 +59,7 @@ def test_a_response_is_authenticated_in_full_and_bound_to_its_request() -> None:
     assert expected != SECRET.answer(proof, 200, b"no")
     assert expected != SECRET.answer(proof, 409, b"yes")
     assert expected != SECRET.answer(SECRET.ask(b"challenge", PATH, b""), 200, b"yes")
+
+
+def test_the_key_without_a_secret_is_the_one_that_earlier_releases_derive() -> None:
+    assert ClusterSecret("")._key == authentication._key_of("")
