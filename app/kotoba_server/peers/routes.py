@@ -1,23 +1,26 @@
-"""Internal FastAPI application: the ``hello`` and ``call`` endpoints that peers use.
+"""Internal Starlette application: the ``hello`` and ``call`` endpoints that peers use.
 
 Every request must carry a proof of the cluster secret, which is checked before the body is read.
 Every response to such a request, an error included, carries a proof in return (see
-``authentication.py``). Bodies are opaque bytes, and the application publishes no documentation.
+``authentication.py``). Bodies are opaque bytes, so FastAPI would only add its import time.
 
 Statuses, headers and error bodies are wire format: servers of other versions depend on them.
 """
 
-# No postponed annotations: FastAPI must resolve those of the endpoints, which are closures.
+from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Annotated, Any, Final, Protocol
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, Protocol
 
 import orjson
-from fastapi import Depends, FastAPI, Request, Response
-from fastapi.routing import APIRoute
-from starlette.requests import ClientDisconnect
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Route
 
 from cluster_core.common.types import NodeName
 from cluster_core.errors import (
@@ -62,50 +65,34 @@ class CallHandler(Protocol):
 
 def create_peer_app(
     authenticator: PeerAuthenticator, on_hello: HelloHandler, on_call: CallHandler
-) -> FastAPI:
+) -> Starlette:
     """Build the application. The handlers get the name in the peer's TLS certificate, if any."""
-    app = FastAPI(
-        openapi_url=None,
-        docs_url=None,
-        redoc_url=None,
-        redirect_slashes=False,
-        exception_handlers={404: _unknown_path},
-        telemetry={"tracing": False, "metrics": False, "logs": False, "operation_spans": False},
-    )
-    app.state.authenticator = authenticator
-    app.router.route_class = _AuthenticatedRoute
 
-    @app.post(HELLO)
-    async def hello(request: Request, body: Annotated[bytes, Depends(_verified_body)]) -> Response:
+    async def hello(request: Request) -> Response:
         """Announce a stream. The response holds the session that authenticates it."""
+        body = await _verified_body(request)
         proof: VerifiedProof = request.state.proof
         return ok_response(on_hello(body, proof.secret, certified=request.get("certified")))
 
-    @app.post(CALL + "{method:path}")
-    async def call(
-        method: str, request: Request, body: Annotated[bytes, Depends(_verified_body)]
-    ) -> Response:
+    async def call(request: Request) -> Response:
         """Execute an RPC that needs no stream, as during bootstrap and join."""
+        method, body = request.path_params["method"], await _verified_body(request)
         return ok_response(await on_call(method, body, certified=request.get("certified")))
 
+    routes = [
+        Route(path, partial(_authenticated, handler=handler), methods=["POST"])
+        for path, handler in ((HELLO, hello), (CALL + "{method:path}", call))
+    ]
+    app = Starlette(routes=routes, exception_handlers={404: _unknown_path, 405: _wrong_method})
+    app.router.redirect_slashes = False
+    app.state.authenticator = authenticator
     return app
-
-
-class _AuthenticatedRoute(APIRoute):
-    """A route that requires a proof of the cluster secret and signs its responses."""
-
-    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        handler = super().get_route_handler()
-
-        async def authenticated_handler(request: Request) -> Response:
-            return await _authenticated(request, handler)
-
-        return authenticated_handler
 
 
 async def _authenticated(
     request: Request, handler: Callable[[Request], Awaitable[Response]]
 ) -> Response:
+    """Require a proof of the cluster secret, and sign the response."""
     authenticator: PeerAuthenticator = request.app.state.authenticator
     path = request["path"]
     proof = authenticator.admit(request.headers.get(PROOF_HEADER, "").encode("latin-1"), path)
@@ -150,6 +137,11 @@ async def _unknown_path(request: Request, _: Exception) -> Response:
         raise NotFound(f"there is no {request['path']}")
 
     return await _authenticated(request, not_found)
+
+
+async def _wrong_method(request: Request, error: Exception) -> Response:
+    assert isinstance(error, HTTPException)
+    return JSONResponse({"detail": error.detail}, error.status_code, error.headers)
 
 
 def ok_response(body: bytes, *, close: bool = False) -> Response:

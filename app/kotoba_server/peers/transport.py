@@ -1,4 +1,4 @@
-"""Peer transport over HTTP: httpx for outgoing requests, FastAPI for incoming ones.
+"""Peer transport over HTTP: httpx for outgoing requests, Starlette for incoming ones.
 
 ::
 
@@ -6,7 +6,7 @@
     POST /internal/v1/stream         an endless body of length-prefixed frames, in one direction
     POST /internal/v1/call/<method>  a single RPC, as during bootstrap and join
 
-``hello`` and ``call`` are FastAPI endpoints (``routes.py``). The stream bypasses the router: it
+``hello`` and ``call`` are routed endpoints (``routes.py``). The stream bypasses the router: it
 carries all Raft traffic, and takes its bytes directly from the HTTP parser.
 
 Two servers have one stream in each direction; acknowledgements travel on the opposite one. Requests
