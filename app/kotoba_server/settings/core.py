@@ -119,6 +119,7 @@ else:
     CoreSettings = create_model(
         "CoreSettings",
         __base__=BaseSettings,
+        __cls_kwargs__={"defer_build": True},  # Only its subclass validates.
         **{setting.name: setting.definition for setting in CORE_SETTINGS},
     )
 

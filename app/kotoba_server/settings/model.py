@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -80,7 +81,7 @@ TextList = Annotated[tuple[str, ...], NoDecode]
 class _ProcessSettings(BaseSettings):
     """Settings of the process itself: identity, network, memory, security and logs."""
 
-    model_config = SettingsConfigDict(use_attribute_docstrings=True)
+    model_config = SettingsConfigDict(use_attribute_docstrings=True, defer_build=True)
 
     node_id: str = setting_field("node1", Subject.COMMON)
     """Name of this server, unique in the cluster: letters, digits, . _ -"""
@@ -244,7 +245,11 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     """All settings of one server."""
 
     model_config = SettingsConfigDict(
-        env_prefix=PREFIX, env_ignore_empty=True, extra="forbid", frozen=True
+        env_prefix=PREFIX,
+        env_ignore_empty=True,
+        extra="forbid",
+        frozen=True,
+        use_attribute_docstrings=False,  # The bases declare all fields; parsing the source is slow.
     )
 
     _split = field_validator(*_LISTS, mode="before")(split_list)
@@ -395,7 +400,9 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     @property
     def memory_bytes(self) -> int:
         """The memory budget of one server."""
-        return int(self.memory_bytes_max or default_memory_bytes(self.processes or 1))
+        if self.memory_bytes_max:
+            return int(self.memory_bytes_max)
+        return default_memory_bytes(self.processes) if self.processes else self._usable_bytes
 
     @property
     def column_cache_bytes(self) -> int:
@@ -411,10 +418,15 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             return self.search_index_bytes_max
         return self._basis_of_limits() // 4
 
+    @cached_property
+    def _usable_bytes(self) -> int:
+        """Read once, because many defaults follow it, and it takes dozens of cgroup files."""
+        return default_memory_bytes()
+
     def _basis_of_limits(self) -> int:
         """A share refuses only the work that does not fit into it, and lowers no other limit."""
         is_share = isinstance(self.memory_bytes_max, Share)
-        return default_memory_bytes() if is_share else self.memory_bytes
+        return self._usable_bytes if is_share else self.memory_bytes
 
     def value_of(self, name: str) -> Any:
         """Return the value of a setting, whose default may follow the memory budget."""
