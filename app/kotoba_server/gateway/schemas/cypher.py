@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
-from fastapi.openapi.models import Example
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
@@ -20,6 +19,9 @@ from kotoba_server.gateway.schemas.values import (
     TimestampText,
     between,
 )
+
+if TYPE_CHECKING:
+    from fastapi.openapi.models import Example
 
 __all__ = [
     "CYPHER_REQUEST",

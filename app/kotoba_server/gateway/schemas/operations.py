@@ -25,6 +25,7 @@ from kotoba_server.gateway.schemas.values import (
     Omissible,
     Properties,
     RequestModel,
+    RequestPart,
     ResponseModel,
     TimestampText,
     between,
@@ -66,7 +67,7 @@ KeyProperties = Annotated[
 ]
 
 
-class NodeKey(RequestModel):
+class NodeKey(RequestPart):
     """Identifies a node by a unique key instead of its CID."""
 
     label: Annotated[NameText, Field(examples=["Person"])]
@@ -114,7 +115,7 @@ SourceHint = Annotated[
 ]
 
 
-class CreateNode(RequestModel):
+class CreateNode(RequestPart):
     """Create a node."""
 
     op: Literal["create_node"]
@@ -128,7 +129,7 @@ class CreateNode(RequestModel):
         )
 
 
-class UpdateNode(RequestModel):
+class UpdateNode(RequestPart):
     """Merge properties into a node, and replace its labels if they are given."""
 
     op: Literal["update_node"]
@@ -146,7 +147,7 @@ class UpdateNode(RequestModel):
         )
 
 
-class DeleteNode(RequestModel):
+class DeleteNode(RequestPart):
     """Delete a node. It must have no edges unless ``detach`` is set, which deletes them too."""
 
     op: Literal["delete_node"]
@@ -162,7 +163,7 @@ class DeleteNode(RequestModel):
         )
 
 
-class CreateEdge(RequestModel):
+class CreateEdge(RequestPart):
     """Create an edge between two nodes, which may be in different partitions."""
 
     op: Literal["create_edge"]
@@ -180,7 +181,7 @@ class CreateEdge(RequestModel):
         )
 
 
-class UpdateEdge(RequestModel):
+class UpdateEdge(RequestPart):
     """Merge properties into an edge."""
 
     op: Literal["update_edge"]
@@ -198,7 +199,7 @@ class UpdateEdge(RequestModel):
         )
 
 
-class DeleteEdge(RequestModel):
+class DeleteEdge(RequestPart):
     """Delete an edge."""
 
     op: Literal["delete_edge"]
@@ -214,7 +215,7 @@ class DeleteEdge(RequestModel):
         )
 
 
-class MergeNode(RequestModel):
+class MergeNode(RequestPart):
     """Update the node with this key, or create it. Concurrent merges never create duplicates."""
 
     op: Literal["merge_node"]
@@ -244,7 +245,7 @@ class MergeNode(RequestModel):
         )
 
 
-class MergeEdge(RequestModel):
+class MergeEdge(RequestPart):
     """Update the edge with this label between two nodes, or create it."""
 
     op: Literal["merge_edge"]
@@ -325,7 +326,7 @@ Operation = TypeAliasType(
     ],
 )
 
-OPERATION: TypeAdapter[Operation] = TypeAdapter(Operation)
+OPERATION: TypeAdapter[Operation] = TypeAdapter(Operation, config={"defer_build": True})
 
 
 CidOrReference = Annotated[
@@ -427,7 +428,9 @@ class TransactionRequest(BatchRequest):
 
 
 BATCH: TypeAdapter[BatchRequest] = TypeAdapter(BatchRequest)
-BATCH_OPERATION: TypeAdapter[BatchOperation] = TypeAdapter(BatchOperation)
+BATCH_OPERATION: TypeAdapter[BatchOperation] = TypeAdapter(
+    BatchOperation, config={"defer_build": True}
+)
 
 
 _TIMEOUT: Final = "After this time the request fails with `timeout`."

@@ -66,7 +66,7 @@ ProblemCode = TypeAliasType(
 class Problem(BaseModel):
     """An error response (RFC 9457). The optional fields depend on `code`; others may be present."""
 
-    model_config = ConfigDict(extra="allow")
+    model_config = ConfigDict(extra="allow", defer_build=True)
 
     type: Annotated[str, Field(examples=["/problems/not_found"])]
     title: str

@@ -29,6 +29,7 @@ from kotoba_server.gateway.schemas.values import (
     Omissible,
     PastTimeText,
     RequestModel,
+    RequestPart,
     ResponseModel,
     TimestampText,
     between,
@@ -78,7 +79,7 @@ def _schema_of_operands() -> dict[str, Any]:
     return schema
 
 
-class Comparison(RequestModel):
+class Comparison(RequestPart):
     """Compares a property with a literal. A missing property counts as null."""
 
     model_config = ConfigDict(
@@ -94,7 +95,7 @@ class Comparison(RequestModel):
         return plan.Comparison(self.property, self.op, value)
 
 
-class AllOf(RequestModel):
+class AllOf(RequestPart):
     """True if all conditions are true."""
 
     and_: Annotated[Items[Where], Field(alias="and")]
@@ -103,7 +104,7 @@ class AllOf(RequestModel):
         return plan.AllOf(_conditions(self.and_, f"{where}.and"))
 
 
-class AnyOf(RequestModel):
+class AnyOf(RequestPart):
     """True if at least one condition is true."""
 
     or_: Annotated[Items[Where], Field(alias="or")]
@@ -112,7 +113,7 @@ class AnyOf(RequestModel):
         return plan.AnyOf(_conditions(self.or_, f"{where}.or"))
 
 
-class Negation(RequestModel):
+class Negation(RequestPart):
     """True if the condition is false."""
 
     not_: Annotated[Where, Field(alias="not")]
@@ -193,7 +194,7 @@ def _inner(condition: Where) -> tuple[Where, ...]:
 # Queries
 
 
-class OrderBy(RequestModel):
+class OrderBy(RequestPart):
     property: Annotated[str, Field(examples=["age"])]
     descending: bool = False
 
@@ -222,7 +223,7 @@ QueryLabel = Annotated[str, WithJsonSchema({"type": "string", "pattern": "^[^\\x
 """A label in a query. Labels cannot contain NUL."""
 
 
-class GetQuery(RequestModel):
+class GetQuery(RequestPart):
     """Get entities by CID, in the requested order. Missing ones are omitted."""
 
     kind: Literal["get"]
@@ -232,7 +233,7 @@ class GetQuery(RequestModel):
         return plan.Get(cids=await _digests(self.cids, "cids", named))
 
 
-class FindNodes(RequestModel):
+class FindNodes(RequestPart):
     """Find the nodes that have all of the labels and satisfy the condition."""
 
     kind: Literal["find_nodes"]
@@ -252,7 +253,7 @@ class FindNodes(RequestModel):
         )
 
 
-class FindEdges(RequestModel):
+class FindEdges(RequestPart):
     """Find the edges that have the label and satisfy the condition."""
 
     kind: Literal["find_edges"]
@@ -272,7 +273,7 @@ class FindEdges(RequestModel):
         )
 
 
-class CountQuery(RequestModel):
+class CountQuery(RequestPart):
     """Count the nodes or edges that satisfy the condition."""
 
     kind: Literal["count"]
@@ -300,7 +301,7 @@ class CountQuery(RequestModel):
         )
 
 
-class Traverse(RequestModel):
+class Traverse(RequestPart):
     """Breadth-first traversal that visits each node once, at its smallest depth."""
 
     kind: Literal["traverse"]
@@ -345,7 +346,7 @@ class Traverse(RequestModel):
         )
 
 
-class ShortestPath(RequestModel):
+class ShortestPath(RequestPart):
     """Find one shortest path. There is no row if no path exists."""
 
     kind: Literal["shortest_path"]

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
-from fastapi.openapi.models import Example
 from pydantic import Field, FiniteFloat
 
 from cluster_core.common.types import Consistency
@@ -21,6 +20,9 @@ from kotoba_server.gateway.schemas.values import (
     TimestampText,
     between,
 )
+
+if TYPE_CHECKING:
+    from fastapi.openapi.models import Example
 
 __all__ = ["EXAMPLES", "SearchAnswer", "SearchRequest"]
 

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from itertools import islice
 from math import isfinite
 from types import NoneType
@@ -46,6 +47,7 @@ __all__ = [
     "PastTimeText",
     "Properties",
     "RequestModel",
+    "RequestPart",
     "ResponseModel",
     "TimestampText",
     "add_number_formats",
@@ -93,6 +95,15 @@ class RequestModel(BaseModel):
             raise invalid_request(
                 [{"where": prefix + name, "why": "is not known here"} for name in names]
             )
+
+
+class RequestPart(RequestModel):
+    """Base class of objects inside a request, which rarely need a validator of their own.
+
+    A whole body cannot defer its validator: FastAPI's use of it would then make pydantic warn.
+    """
+
+    model_config = ConfigDict(defer_build=True)
 
 
 class _NeverNull:
@@ -268,12 +279,16 @@ class _SchemaOf:
     """Gives a value the schema of a type other than the one that pydantic validates."""
 
     def __init__(self, documented: Any) -> None:
-        self._documented = TypeAdapter(documented).core_schema
+        self._documented = documented
+
+    @cached_property
+    def _schema(self) -> CoreSchema:
+        return TypeAdapter(self._documented).core_schema
 
     def __get_pydantic_json_schema__(
         self, _schema: CoreSchema, handler: GetJsonSchemaHandler
     ) -> JsonSchemaValue:
-        return handler(self._documented)
+        return handler(self._schema)
 
 
 JsonValue = TypeAliasType(
