@@ -8,15 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from fastapi import FastAPI, Request
-from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Response
-from fastapi.staticfiles import StaticFiles
+from starlette.requests import Request
+from starlette.responses import FileResponse, HTMLResponse, RedirectResponse, Response
+from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
 from kotoba_server.gateway.access.origin_checks import guards
 from kotoba_server.gateway.access.proxies import public_prefix
+
+if TYPE_CHECKING:
+    from fastapi import FastAPI
 
 __all__ = ["DASHBOARD", "add_dashboard", "wants_dashboard"]
 

@@ -88,11 +88,13 @@ from kotoba_server.gateway.schemas.operations import (
 )
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
-from kotoba_server.gateway.schemas.search import SearchRequest
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
     from cluster_core.cypher.values import Datum
+
+if TYPE_CHECKING:
+    from kotoba_server.gateway.schemas.search import SearchRequest
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
 

@@ -38,6 +38,7 @@ from kotoba_server.gateway.problems import (
 )
 from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
 from kotoba_server.gateway.rendering.large_bodies import send_sliced
+from kotoba_server.gateway.status_handlers import StatusHandlers
 from kotoba_server.query_log import log_failure
 
 __all__ = ["FastPath"]
@@ -49,9 +50,12 @@ class FastPath:
     """ASGI applications for the data routes.
 
     ``by_method_and_path`` holds the routes with a fixed path; ``node`` reads one node.
+    ``status_by_path`` serves until FastAPI is loaded.
     """
 
-    def __init__(self, handlers: DataHandlers, access: Access, metrics: Metrics) -> None:
+    def __init__(
+        self, handlers: DataHandlers, status: StatusHandlers, access: Access, metrics: Metrics
+    ) -> None:
         self._access = access
         self._metrics = metrics
         self._memory = handlers.memory
@@ -65,6 +69,10 @@ class FastPath:
                 (QUERY_PATH, handlers.query),
                 (CYPHER_PATH, handlers.cypher),
             )
+        }
+        self.status_by_path: Final = {
+            path: self._application(respond, path, "GET")
+            for path, respond in status.by_path.items()
         }
 
     def _application(

@@ -22,11 +22,13 @@ from kotoba_server.gateway.access import Access, client_of, used_by
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import RateLimited
-from kotoba_server.gateway.schemas.neo4j import Neo4jNotificationsFilter
 from kotoba_server.query_log import log_failure
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherTransaction
+
+if TYPE_CHECKING:
+    from kotoba_server.gateway.schemas.neo4j import Neo4jNotificationsFilter
 
 __all__ = ["OpenTransactions"]
 

@@ -19,8 +19,6 @@ from cluster_core.common.config import LimitConfig
 from kotoba_server import audit
 from kotoba_server.gateway import access
 from kotoba_server.gateway.access import ROLES, digest_of, websockets
-from kotoba_server.gateway.access.origin_checks import OriginChecks
-from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_app
 from tests.app.asgi import Socket, http_scope, send_http
 from tests.app.conftest import SMALL
@@ -112,13 +110,6 @@ async def test_a_route_without_a_role_is_refused_also_to_an_admin(database: Fake
 
     gateway = create_app(database)
     gateway.api.include_router(router)
-    gateway = Gateway(
-        gateway.api,
-        access.Access(database, gateway.api.routes, audit.AuditLog()),
-        FastPath(gateway.api.state.handlers, gateway.access, gateway.metrics),
-        gateway.api.state.metrics,
-        OriginChecks(()),
-    )
     transport = httpx.ASGITransport(gateway)
     async with httpx.AsyncClient(transport=transport, base_url="http://n") as client:
         answer = await client.get("/v1/forgotten", headers=bearer("admin"))

@@ -16,6 +16,7 @@ from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_app
+from kotoba_server.gateway.status_handlers import StatusHandlers
 from tests.app.asgi import http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
@@ -150,7 +151,8 @@ async def test_the_query_of_a_client_that_leaves_is_cancelled() -> None:
 async def test_every_fast_route_is_documented_and_tested_through_the_router(
     gateway: Gateway,
 ) -> None:
-    fast_path = FastPath(gateway.api.state.handlers, gateway.access, gateway.metrics)
+    status = StatusHandlers(gateway.database, tuple)
+    fast_path = FastPath(gateway.api.state.handlers, status, gateway.access, gateway.metrics)
     paths = openapi_document()["paths"]
     for method, path in fast_path.by_method_and_path:
         assert method.lower() in paths[path]

@@ -9,7 +9,7 @@ caller, to whom rate limits and the audit log refer.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Final
 
@@ -90,13 +90,13 @@ def _require_no_less(
 class Access:
     """Applies authentication, roles and rate limits to the requests of one server.
 
-    ``routes`` are FastAPI's. For ``wants_keys`` and ``sign_on`` see :class:`Authenticator`.
+    ``routes`` returns FastAPI's. For ``wants_keys`` and ``sign_on`` see :class:`Authenticator`.
     """
 
     def __init__(
         self,
         database: Database,
-        routes: Iterable[BaseRoute],
+        routes: Callable[[], Iterable[BaseRoute]],
         audit: AuditLog,
         *,
         wants_keys: bool = False,

@@ -7,7 +7,7 @@ refused unless the route opts in.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from starlette.convertors import StringConvertor, register_url_convertor
@@ -183,10 +183,10 @@ ROLES: Final = {
 
 
 class RouteTable:
-    """Looks up what a request requires in :data:`ROUTES`. ``routes`` are FastAPI's."""
+    """Looks up what a request requires in :data:`ROUTES`. ``routes`` returns FastAPI's."""
 
-    def __init__(self, routes: Iterable[BaseRoute]) -> None:
-        self._routes = [route for route in routes if not isinstance(route, Mount)]
+    def __init__(self, routes: Callable[[], Iterable[BaseRoute]]) -> None:
+        self._routes = routes
         self._fixed = {route: need for route, need in ROUTES.items() if "{" not in route[1]}
         self._patterns: list[tuple[str, re.Pattern[str], Need]] = [
             (method, compile_path(path)[0], need)
@@ -210,7 +210,8 @@ class RouteTable:
         for of, pattern, need in self._patterns:
             if of == method and pattern.match(path):
                 return need
-        if any(route.matches(scope)[0] is Match.FULL for route in self._routes):
+        endpoints = (route for route in self._routes() if not isinstance(route, Mount))
+        if any(route.matches(scope)[0] is Match.FULL for route in endpoints):
             raise Forbidden("No role is configured for this route")
         if scope["type"] == "http" and method != "GET":
             reading = self._search({**scope, "method": "GET"})

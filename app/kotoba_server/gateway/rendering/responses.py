@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 import orjson
-from fastapi import Response
+from starlette.responses import Response
 
 from cluster_core.catalog.access.api_keys import ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339

@@ -5,18 +5,19 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Depends, Path, Request, Response
+from fastapi import Depends, Path, Request, Response
 
 from cluster_core.errors import NotFound, OutcomeUnknown
 from kotoba_server.gateway.access import client_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import activity as schemas
 from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(tags=["cypher"], dependencies=[Depends(no_parameters)])
+router: Final = new_router(tags=["cypher"], dependencies=[Depends(no_parameters)])
 
 
 @router.get(

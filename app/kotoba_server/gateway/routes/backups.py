@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Path, Query, Response
+from fastapi import Body, Depends, Path, Query, Response
 
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
@@ -17,7 +17,7 @@ from kotoba_server.gateway.routes.dependencies import (
     given_once,
     no_parameters,
 )
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import backups
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.status import Pin
@@ -27,7 +27,7 @@ __all__ = ["router"]
 BODY_BYTES_MAX: Final = 96 << 10
 """Enough to name every database."""
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
 _PAGE: Final = "application/zstd"
 

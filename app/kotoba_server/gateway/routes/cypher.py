@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Depends, Header, Path, Request, Response
+from fastapi import Body, Depends, Header, Path, Request, Response
 
 from cluster_core.common.hlc import format_timestamp
 from kotoba_server.gateway.access import note_write
@@ -14,7 +14,7 @@ from kotoba_server.gateway.paths import CYPHER_PATH
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import handlers_of, no_parameters
 from kotoba_server.gateway.routes.operations import IdempotencyKey
-from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route, new_router
 from kotoba_server.gateway.schemas.cypher import (
     EXAMPLES,
     BeginRequest,
@@ -38,8 +38,8 @@ __all__ = ["router", "transactions_router"]
 
 _OPTIONS_BYTES_MAX: Final = 1 << 10
 
-router: Final = APIRouter(route_class=RawRoute, tags=["cypher"])
-transactions_router: Final = APIRouter(
+router: Final = new_router(route_class=RawRoute, tags=["cypher"])
+transactions_router: Final = new_router(
     route_class=json_route(_OPTIONS_BYTES_MAX),
     tags=["cypher"],
     dependencies=[Depends(no_parameters)],

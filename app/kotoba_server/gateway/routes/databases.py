@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Body, Depends, Path, Request, Response
+from fastapi import Body, Depends, Path, Request, Response
 
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.hlc import rfc3339
@@ -12,7 +12,7 @@ from kotoba_server.gateway.access import identity_of
 from kotoba_server.gateway.access.roles import require_seen
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedCluster, no_parameters
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import databases as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 
@@ -20,7 +20,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
-router: Final = APIRouter(
+router: Final = new_router(
     route_class=json_route(BODY_BYTES_MAX),
     tags=["databases"],
     dependencies=[Depends(no_parameters)],

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Depends, Query, Response
+from fastapi import Depends, Query, Response
 
 from cluster_core.coordinator.statements.execution import delete_all
 from kotoba_server.gateway.entity_reads import timeout_of
@@ -14,12 +14,13 @@ from kotoba_server.gateway.ports import Graph
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas.delete_all import Cleared, ClearingParameters
 from kotoba_server.gateway.schemas.problems import NO_HISTORY, NOT_WRITABLE, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(tags=["writing"], dependencies=[Depends(given_once)])
+router: Final = new_router(tags=["writing"], dependencies=[Depends(given_once)])
 
 _DONE: Final = "What this step deleted. No `cursor` means that the deletion is complete."
 _PROBLEMS: Final = problems("invalid_request", *NO_HISTORY, "conflict", *UNAVAILABLE, *NOT_WRITABLE)

@@ -5,14 +5,13 @@ Every dependency is a coroutine, because FastAPI would run a plain function in a
 
 from __future__ import annotations
 
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from fastapi import Depends, Header, Request
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
-from kotoba_server.gateway.access import identity_of
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.metrics import Metrics
@@ -21,6 +20,7 @@ from kotoba_server.gateway.parsing.requests import given_in, headers_of, paramet
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
+from kotoba_server.gateway.status_handlers import as_seen
 
 __all__ = [
     "RequestTimeSlice",
@@ -34,21 +34,14 @@ __all__ = [
     "no_parameters",
 ]
 
-G = TypeVar("G", bound=Graph)
-
 
 async def _cluster(request: Request) -> Database:
     cluster: Database = request.app.state.database
-    return _as_seen(cluster, request)
+    return as_seen(cluster, request.scope)
 
 
 async def _database(request: Request) -> Graph:
-    return _as_seen(served_by(request.scope, request.app.state.database), request)
-
-
-def _as_seen(served: G, request: Request) -> G:
-    identity = identity_of(request.scope)
-    return served if identity.sees_all and not identity.policies else served.seen_by(identity)
+    return as_seen(served_by(request.scope, request.app.state.database), request.scope)
 
 
 async def _metrics(request: Request) -> Metrics:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Depends, Query, Request, Response
+from fastapi import Depends, Query, Request, Response
 
 from cluster_core.errors import NotFound
 from cluster_core.graph.model import entities
@@ -30,7 +30,7 @@ from kotoba_server.gateway.routes.dependencies import (
     given_once,
     handlers_of,
 )
-from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route, new_router
 from kotoba_server.gateway.schemas.entities import Edge, Node
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,
@@ -52,8 +52,8 @@ from kotoba_server.gateway.schemas.values import CidText
 
 __all__ = ["fast_router", "router"]
 
-fast_router: Final = APIRouter(route_class=RawRoute, tags=["reading"])
-router: Final = APIRouter(
+fast_router: Final = new_router(route_class=RawRoute, tags=["reading"])
+router: Final = new_router(
     route_class=json_route(QUERY_BYTES_MAX), tags=["reading"], dependencies=[Depends(given_once)]
 )
 

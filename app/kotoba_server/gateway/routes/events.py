@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 import orjson
-from fastapi import APIRouter, WebSocket, WebSocketDisconnect
+from fastapi import WebSocket, WebSocketDisconnect
 from starlette.websockets import WebSocketState
 
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
@@ -42,11 +42,12 @@ from kotoba_server.gateway.parsing.requests import PARAMETERS_MAX
 from kotoba_server.gateway.ports import Database, EventSubscription
 from kotoba_server.gateway.problems import invalid, presentable
 from kotoba_server.gateway.rendering.responses import entity_json
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas.events import PARAMETERS
 
 __all__ = ["event_json", "router"]
 
-router: Final = APIRouter()
+router: Final = new_router()
 
 CLOSE_INVALID: Final = 4400
 CLOSE_SLOW: Final = 1013

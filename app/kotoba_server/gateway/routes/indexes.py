@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 from urllib.parse import unquote_to_bytes
 
-from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
+from fastapi import Body, Depends, Path, Query, Request, Response
 
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.rendering.responses import (
@@ -17,7 +17,7 @@ from kotoba_server.gateway.routes.dependencies import (
     ServedDatabase,
     no_parameters,
 )
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import indexes as schemas
 from kotoba_server.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVAILABLE, problems
@@ -26,7 +26,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 16 << 10
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["indexes"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["indexes"])
 
 
 @router.post(

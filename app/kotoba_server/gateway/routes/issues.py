@@ -5,16 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 import msgspec
-from fastapi import APIRouter, Depends, Response
+from fastapi import Depends, Response
 
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import issues
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(tags=["cluster"])
+router: Final = new_router(tags=["cluster"])
 
 
 @router.get(

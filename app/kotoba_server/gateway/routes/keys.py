@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Depends, Path, Response
+from fastapi import Body, Depends, Path, Response
 
 from cluster_core.common.hlc import parse_timestamp
 from kotoba_server.gateway.access import digest_of, new_key
@@ -17,7 +17,7 @@ from kotoba_server.gateway.routes.dependencies import (
     ServedCluster,
     no_parameters,
 )
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import keys as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 
@@ -25,7 +25,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
 
 
 @router.post(

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Path, Query, Response
+from fastapi import Body, Depends, Path, Query, Response
 
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedCluster, given_once, no_parameters
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import members as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 
@@ -18,7 +18,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
 
 _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `member_id`.")]

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 from urllib.parse import quote
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Header, Path, Request, Response
+from fastapi import Body, Depends, Header, Path, Request, Response
 from fastapi.responses import JSONResponse
 from orjson import dumps
 from pydantic import BaseModel
@@ -34,7 +34,7 @@ from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import ClientGone, invalid, presentable
 from kotoba_server.gateway.rendering.large_bodies import SlicedResponse
 from kotoba_server.gateway.rendering.responses import to_fastapi
-from kotoba_server.gateway.routes.route_classes import RawRoute
+from kotoba_server.gateway.routes.route_classes import RawRoute, new_router
 from kotoba_server.gateway.schemas.neo4j import (
     Neo4jAnswer,
     Neo4jErrors,
@@ -57,7 +57,7 @@ _KEPT_STATUSES: Final = (401, 413, 415, 429, 503)
 _REFUSALS: Final = (400, 403, 404, 422, 500, 504, *_KEPT_STATUSES)
 _BOOKMARKS: Final = msgspec.json.Decoder(list[str])
 
-router: Final = APIRouter(prefix="/db/{database}", route_class=RawRoute, tags=["neo4j"])
+router: Final = new_router(prefix="/db/{database}", route_class=RawRoute, tags=["neo4j"])
 
 
 async def _query(

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Body, Depends, Header, Query, Request, Response
+from fastapi import Body, Depends, Header, Query, Request, Response
 
 from kotoba_server.gateway.paths import BATCH_PATH, OPERATIONS_PATH
 from kotoba_server.gateway.rendering.responses import to_fastapi
 from kotoba_server.gateway.routes.dependencies import handlers_of
-from kotoba_server.gateway.routes.route_classes import RawRoute
+from kotoba_server.gateway.routes.route_classes import RawRoute, new_router
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
     BatchAnswer,
@@ -25,7 +25,7 @@ from kotoba_server.gateway.schemas.values import CID_PATTERN, Omissible, Timesta
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=RawRoute, tags=["writing"])
+router: Final = new_router(route_class=RawRoute, tags=["writing"])
 
 IdempotencyKey = Annotated[
     Omissible[str],

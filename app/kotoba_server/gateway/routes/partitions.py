@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Annotated, Any, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Path, Query, Response
+from fastapi import Body, Depends, Path, Query, Response
 from pydantic import BaseModel, ConfigDict
 
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.values import CidText
@@ -21,7 +21,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
 _PROBLEMS: Final = problems("invalid_request", "not_found", *NOT_SERVING)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Depends, Header, Request, Response
+from fastapi import Body, Depends, Header, Request, Response
 
 from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, times_of
 from kotoba_server.gateway.parsing.requests import (
@@ -14,7 +14,7 @@ from kotoba_server.gateway.parsing.requests import (
 from kotoba_server.gateway.paths import QUERY_PATH
 from kotoba_server.gateway.rendering.responses import plan_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, handlers_of
-from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route, new_router
 from kotoba_server.gateway.schemas import queries
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,
@@ -28,8 +28,8 @@ from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = ["fast_router", "router"]
 
-fast_router: Final = APIRouter(route_class=RawRoute, tags=["reading"])
-router: Final = APIRouter(route_class=json_route(QUERY_BYTES_MAX), tags=["reading"])
+fast_router: Final = new_router(route_class=RawRoute, tags=["reading"])
+router: Final = new_router(route_class=json_route(QUERY_BYTES_MAX), tags=["reading"])
 
 
 @dataclass

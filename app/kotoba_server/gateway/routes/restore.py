@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Path, Request, Response
+from fastapi import Body, Depends, Path, Request, Response
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.reports.status import RestoreStatus
@@ -17,7 +17,7 @@ from kotoba_server.gateway.parsing.requests import (
 )
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedDatabase, no_parameters
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import restore as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters
@@ -26,7 +26,7 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 4 << 10
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["restore"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["restore"])
 
 
 _Initial = Annotated[

@@ -8,18 +8,28 @@ same way.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
-from fastapi import Request, Response
+from fastapi import APIRouter, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import TypeAdapter
 
 from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["RawRoute", "json_route"]
+__all__ = ["RawRoute", "json_route", "new_router", "operation_id"]
 
 _RouteHandler = Callable[[Request], Coroutine[Any, Any, Response]]
+
+
+def operation_id(route: APIRoute) -> str:
+    """Return the name of a route in OpenAPI, and so in the generated clients."""
+    return route.name.lstrip("_")
+
+
+new_router: Final = partial(APIRouter, generate_unique_id_function=operation_id)
+"""Creates a router whose routes the application can serve as they are."""
 
 
 def json_route(bytes_max: int) -> type[APIRoute]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Request, Response
+from fastapi import Body, Request, Response
 
 from kotoba_server.gateway.access import client_of
 from kotoba_server.gateway.data_handlers import times_of
@@ -12,7 +12,7 @@ from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_stan
 from kotoba_server.gateway.parsing.requests import headers_of, while_connected
 from kotoba_server.gateway.rendering.responses import search_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import RequestTimeSlice, ServedDatabase, Session
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NO_HISTORY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.search import EXAMPLES, SearchAnswer, SearchRequest
 
@@ -21,7 +21,7 @@ __all__ = ["router"]
 _BODY_BYTES_MAX: Final = 256 << 10
 """A vector of 4,096 dimensions takes 100 KB."""
 
-router: Final = APIRouter(route_class=json_route(_BODY_BYTES_MAX), tags=["reading"])
+router: Final = new_router(route_class=json_route(_BODY_BYTES_MAX), tags=["reading"])
 
 
 @router.post(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Request, Response
+from fastapi import Body, Depends, Request, Response
 
 from cluster_core.common.reports.status import FollowStatus
 from cluster_core.jobs.standby.protocol import change_in
@@ -13,7 +13,7 @@ from kotoba_server.gateway.parsing.requests import headers_of, media_type_of, pa
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedCluster, no_parameters
-from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import standby
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters
@@ -26,7 +26,7 @@ BODY_BYTES_MAX: Final = 1 << 10
 QUESTION_BYTES_MAX: Final = 16 << 10
 """A handover has two ids for each database."""
 
-router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["follow"])
+router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["follow"])
 
 _BYTES: Final = {"content": {QUESTION_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
 

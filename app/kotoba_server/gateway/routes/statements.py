@@ -5,17 +5,18 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Depends, Query, Request, Response
+from fastapi import Depends, Query, Request, Response
 
 from kotoba_server.gateway.access import client_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import statements as schemas
 from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(tags=["cypher"])
+router: Final = new_router(tags=["cypher"])
 
 
 @router.get(

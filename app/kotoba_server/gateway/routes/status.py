@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Final, TypeVar
 
-import msgspec
-from fastapi import APIRouter, Depends, Request, Response
+from fastapi import Depends, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST
 
 from cluster_core.errors import KotobaError
@@ -19,23 +18,21 @@ from kotoba_server.gateway.routes.dependencies import (
     ServedMetrics,
     no_parameters,
 )
+from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
+from kotoba_server.gateway.status_handlers import (
+    liveness_response,
+    readiness_response,
+    status_response,
+    unless_unavailable,
+)
 
 __all__ = ["router"]
 
 T = TypeVar("T")
 
-RETRY_AFTER: Final = (b"retry-after", b"1")
-_REPORTED_LIMITS: Final = (
-    "cypher_timeout_ms",
-    "cypher_timeout_ms_max",
-    "batch_operations_max",
-    "entity_bytes_max",
-    "body_bytes_max",
-)
-
-router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)])
+router: Final = new_router(tags=["cluster"], dependencies=[Depends(no_parameters)])
 
 
 @router.get(
@@ -45,9 +42,7 @@ router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)
     responses=problems("invalid_request", *NOT_SERVING),
 )
 async def get_status(database: ServedDatabase, request: Request) -> Response:
-    status = msgspec.to_builtins(await database.get_status())
-    status |= {name: getattr(database.config.limits, name) for name in _REPORTED_LIMITS}
-    return to_fastapi(json_response({**status, "cautions": list(request.app.state.cautions())}))
+    return to_fastapi(await status_response(database, request.app.state.cautions))
 
 
 @router.get(
@@ -64,12 +59,12 @@ async def get_health(database: ServedDatabase) -> Response:
         "failed_nodes_count": health.failed_nodes_count,
         "reasons": health.reasons,
     }
-    return _unless_unavailable(document, available=health.can_serve)
+    return to_fastapi(unless_unavailable(document, available=health.can_serve))
 
 
 @router.get("/livez", summary="Liveness probe", response_model=schemas.Live)
 async def get_live() -> Response:
-    return to_fastapi(json_response({"is_live": True}))
+    return to_fastapi(liveness_response())
 
 
 @router.get(
@@ -82,8 +77,7 @@ async def get_ready(database: ServedCluster) -> Response:
     """A server is ready if it has joined, its disk works, and it can reach the leaders of most
     partitions of `neo4j`. Other databases do not count.
     """
-    ready = await database.readiness()
-    return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
+    return to_fastapi(readiness_response(await database.readiness()))
 
 
 @router.get(
@@ -96,14 +90,7 @@ async def get_caught_up(database: ServedCluster) -> Response:
     """Like `/readyz`, but 503 until this server's replicas of all databases have caught up once
     since it started. The next server may then be stopped.
     """
-    ready = await database.caught_up()
-    return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
-
-
-def _unless_unavailable(document: object, *, available: bool) -> Response:
-    if available:
-        return to_fastapi(json_response(document))
-    return to_fastapi(json_response(document, RETRY_AFTER, status=503))
+    return to_fastapi(readiness_response(await database.caught_up()))
 
 
 @router.get(

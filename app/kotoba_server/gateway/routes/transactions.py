@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Depends, Query, Request, Response
+from fastapi import Body, Depends, Query, Request, Response
 
 from kotoba_server.gateway.paths import TRANSACTIONS_PATH
 from kotoba_server.gateway.rendering.responses import to_fastapi
 from kotoba_server.gateway.routes.dependencies import handlers_of
 from kotoba_server.gateway.routes.operations import IdempotencyKey, SeenSession
-from kotoba_server.gateway.routes.route_classes import RawRoute
+from kotoba_server.gateway.routes.route_classes import RawRoute, new_router
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
     TransactionAnswer,
@@ -22,7 +22,7 @@ from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVA
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=RawRoute, tags=["writing"])
+router: Final = new_router(route_class=RawRoute, tags=["writing"])
 
 
 @dataclass

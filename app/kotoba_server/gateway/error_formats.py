@@ -1,0 +1,23 @@
+"""Chooses the format of an error response: Neo4j's in its APIs, else a problem document."""
+
+from __future__ import annotations
+
+from starlette.types import Scope
+
+from kotoba_server.gateway.neo4j.errors import error_json, errors_response
+from kotoba_server.gateway.problems import (
+    HttpResponse,
+    error_response,
+    presentable,
+)
+from kotoba_server.query_log import log_failure
+
+__all__ = ["response_for"]
+
+
+def response_for(exception: Exception, scope: Scope) -> HttpResponse:
+    if "is_neo4j" not in scope:
+        return error_response(exception, scope)
+    error = presentable(exception, doing=f"answering {scope['path']!r}")
+    log_failure(scope, error)
+    return errors_response(error, scope, {"errors": [error_json(error)]}, error.status)
