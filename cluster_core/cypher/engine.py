@@ -291,7 +291,7 @@ class _QueryProgram:
         )
         self._rewrite(Assumptions())
         self.traits = self.traits._replace(
-            has_write_group=self._info.has_write_group, unsorted=self._info.unsorted_result
+            uses_positions=self._info.uses_positions, unsorted=self._info.unsorted_result
         )
         self._syntax = None if self._folder is None else query
         self._specialized: dict[Hashable, _QueryProgram] = {}

@@ -91,7 +91,7 @@ class Traits(NamedTuple):
     """It aggregates or ranks rows before it writes, so any new match may change its result."""
     merges: bool = False
     """It has ``MERGE``, or a procedure that writes and so may merge."""
-    has_write_group: bool = False
+    uses_positions: bool = False
     """The positions of its rows may decide what it stores."""
     unsorted: ListPaths = NO_LISTS
     """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""

@@ -65,7 +65,7 @@ class StatementInfo:
     unsorted_result: ListPaths = NO_LISTS
     position_slot: int | None = None
     """Holds the positions that ``order`` wants."""
-    has_write_group: bool = False
+    uses_positions: bool = False
     has_guards: bool = False
     """It calls a function or procedure for the error that this may raise."""
     queries: list[Query] = field(default_factory=list)

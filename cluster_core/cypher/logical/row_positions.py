@@ -113,7 +113,7 @@ class _Tracer:
 
     def trace_branch(self, clauses: list[Clause], *, is_consumed: bool) -> None:
         groups = list(write_groups(clauses, self.dependencies))
-        self.info.has_write_group |= bool(groups)
+        self.info.uses_positions |= bool(groups)
         unseen = {id(clause) for group in groups for clause in group}
         unseen.update(map(id, _receivers(clauses)))
         positions: dict[int, Slot] = {}
@@ -276,6 +276,7 @@ class _Tracer:
     def _pass_positions(self, parameters: tree.MapOf) -> None:
         entries = zip(parameters.keys, map(self._positions_of, parameters.values), strict=True)
         if known := {name: positions for name, positions in entries if positions}:
+            self.info.uses_positions = True
             parameters.keys = [*parameters.keys, POSITION]
             parameters.values = [*parameters.values, tree.MapOf([*known], [*known.values()])]
 

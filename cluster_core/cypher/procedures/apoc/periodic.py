@@ -140,7 +140,7 @@ class _Iteration:
 
         action = await action_for(program.columns) if program.columns else None
         with inside("cypherIterate"):
-            if action and action.program.traits.has_write_group:
+            if action and action.program.traits.uses_positions:
                 program = await call.prepare(query, DynamicOrder(wants_positions=True))
             table = await call.run(program, call.store, self._parameters, stream=True)
         async with nullcontext() if table.rest is None else aclosing(table.rest):
@@ -196,8 +196,10 @@ class _Iteration:
             rows.append(store.adopt(row))
             await call.spend(weight(row) // 64 + 1)
         common = {**store.adopt(self._parameters), "_batch": rows, "_retry": retry}
-        if action.program.traits.has_write_group:
-            common[POSITION] = {"_batch": batch.positions}
+        # A variant for these parameters may read positions nevertheless. It then uses the indexes.
+        common[POSITION] = (
+            {"_batch": batch.positions} if action.program.traits.uses_positions else {}
+        )
         for index, own in enumerate(rows if action.per_row else [{}]):
             parameters = {**common, **own, "_count": batch.offset + index}
             await call.run(action.program, store, parameters, stream=False)

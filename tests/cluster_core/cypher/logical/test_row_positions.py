@@ -170,6 +170,13 @@ async def test_among_ordered_rows_the_later_row_wins(node, rows):
         """@ WITH collect({p: p, c: c}) AS rows CALL apoc.do.when(true,
             'UNWIND $rows AS row SET (row.p).v = 1 SET (row.c).v = 2', '', {rows: rows})
             YIELD value FINISH""",
+        """CALL apoc.periodic.iterate('@ RETURN p, c', 'WITH collect([p, c]) AS l
+            CALL apoc.cypher.doIt("& #", {pairs: l}) YIELD value FINISH', {})""",
+        """CALL apoc.periodic.iterate('@ RETURN p, c', 'CALL apoc.cypher.doIt(
+            "UNWIND rows AS row SET (row.p).v = 1 SET (row.c).v = 2", {rows: $_batch})',
+            {batchMode: 'BATCH_SINGLE'})""",
+        """CALL apoc.periodic.iterate('@ RETURN p, c',
+            'WITH * WHERE $all OR p.v IS NULL #', {params: {all: true}})""",
         "CALL apoc.cypher.doIt('@ SET p.v = 1 SET c += $map', {map: {v: 2}})",
     ],
 )
