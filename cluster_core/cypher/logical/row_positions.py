@@ -23,6 +23,7 @@ A statement without a write group (``write_order.py``) stays as it is.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial, reduce
@@ -60,6 +61,7 @@ from cluster_core.cypher.values import Kind
 __all__ = ["add_row_positions"]
 
 _LATEST: Final = 2**62
+_USES_LISTS: Final = re.compile("UNWIND|CALL", re.IGNORECASE)
 
 
 def add_row_positions(
@@ -314,11 +316,23 @@ def _unwound(clauses: list[Clause], found: set[int]) -> set[int]:
 
 
 def _parameters_of(clause: Clause) -> tree.MapOf | None:
-    """Return the literal map that a clause passes to dynamic Cypher that writes."""
+    """Return the literal map that a clause passes to dynamic Cypher that may unwind and write."""
     match clause:
-        case CallProcedure(procedure, [*_, tree.MapOf() as parameters]):
-            return parameters if procedure.writes and procedure.gives_positions else None
+        case CallProcedure(procedure, [*others, tree.MapOf() as parameters]):
+            arguments = zip(others, procedure.takes.values(), strict=False)
+            texts = (value for value, wanted in arguments if wanted is not Kind.BOOLEAN)
+            if procedure.writes and procedure.gives_positions and any(map(_may_unwind, texts)):
+                return parameters
     return None
+
+
+def _may_unwind(text: Expression) -> bool:
+    match text:
+        case Constant(str(statement)):
+            return _USES_LISTS.search(statement) is not None
+        case ListOf(conditionals):
+            return any(map(_may_unwind, conditionals[1::2]))
+    return True
 
 
 def _receivers(clauses: list[Clause]) -> Iterator[Clause]:

@@ -301,6 +301,18 @@ async def test_paths_get_no_positions_that_cannot_matter(rest):
     assert not any(clause.group for clause in query.branches[0])
 
 
+@pytest.mark.parametrize(
+    "call", ["cypher.doIt('@'", "do.when(l <> [], '@', ''", "do.case([l <> [], '@'], ''"]
+)
+async def test_dynamic_cypher_gets_positions_only_if_it_may_unwind_them(node, call):
+    statement = (
+        f"EXPLAIN {LISTED} WITH collect(p) AS l CALL apoc.{call}, {{l: l}}) YIELD value FINISH"
+    )
+    for inner, expected in (("CREATE ({size: size(l)})", False), ("unwind l AS p DELETE p", True)):
+        result = await node.execute_cypher(statement.replace("@", inner))
+        assert (positions.ITEM_POSITIONS in repr(result.plan)) == expected
+
+
 async def test_a_sort_orders_only_the_rows_whose_keys_differ(node):
     await run_on_new_chain(node, f"{HOP} WITH * ORDER BY p.i / 3 SET p.v = 1 SET c.v = 2", 8)
     assert await value_of(node, VALUES) == [1, 2, 1, 2, 2, 1, 2, 2]
