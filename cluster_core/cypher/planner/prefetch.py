@@ -21,6 +21,7 @@ __all__ = ["prefetch_plan"]
 
 _LOOKUPS: Final = (scans.Seek, expand.Connect)
 _HOPS: Final = (expand.Expand, expand.ExpandJoin, expand.Degree)
+_HOPS_MAX: Final = 4
 _ROW_OPERATORS: Final = (rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind)
 _WRITES: Final = (updates.Write, updates.Delete)
 _BINDING: Final = (merge.Merge, merge.KeyedMerge, calls.Apply, calls.Choose)
@@ -28,13 +29,13 @@ _NESTING: Final = (*_BINDING, calls.ApplyWrites, calls.Union)
 
 
 def prefetch_plan(pipeline: Pipeline, statement: Statement, *, hops: bool = False) -> Pipeline:
-    """With ``hops``, include subquery expressions, and the first hop of each pattern."""
-    plan, needed, _ = _reads_of(pipeline, statement, hops)
+    """With ``hops``, include subquery expressions, and the first hops of each pattern."""
+    plan, needed, _ = _reads_of(pipeline, statement, _HOPS_MAX if hops else 0)
     return plan[:needed]
 
 
 def _reads_of(
-    pipeline: Pipeline, statement: Statement, hops: bool
+    pipeline: Pipeline, statement: Statement, hops: int
 ) -> tuple[list[Operator], int, bool]:
     """Return the reads, their number up to the last lookup, and True if none is left out."""
     plan: list[Operator] = []
@@ -51,14 +52,15 @@ def _reads_of(
             plan.append(operator)
             needed = len(plan)
         elif hops and operator.stage in _HOPS:
-            plan += _hop_reads(operator, pipeline[index + 1 :])
-            return plan, len(plan), False
+            reads, lookups, is_whole = _hop_reads(pipeline[index:], statement, hops)
+            return plan + reads, len(plan) + lookups, is_whole
         elif operator.stage is ProcedureCall and (procedure := _arguments(operator)[0]).writes:
             lookup = partial(ProcedureLookup, *_arguments(operator))
             plan.append(replace(operator, stage=ProcedureLookup, open=lookup))
             needed, has_called = len(plan) if procedure.prefetch else needed, True
         elif operator.stage is rows.Filter and has_called:
-            continue  # it may test what the call writes
+            # It may test what the call writes. Without it, further hops could read far too much.
+            hops = min(hops, 1)
         elif operator.stage in _ROW_OPERATORS or _is_constant_scan(operator):
             plan.append(operator)
         elif operator.stage not in _WRITES + _NESTING:
@@ -66,18 +68,28 @@ def _reads_of(
     return plan, needed, True
 
 
-def _branches(operator: Operator, hops: bool) -> Sequence[Pipeline]:
+def _branches(operator: Operator, hops: int) -> Sequence[Pipeline]:
     if operator.stage is calls.Union or (hops and operator.stage in _ROW_OPERATORS):
         return operator.inner
     return operator.inner[:1] if operator.stage in _NESTING else ()
 
 
-def _hop_reads(hop: Operator, following: Pipeline) -> list[Operator]:
-    """The hop itself runs only for expressions after it, which load the records that they read."""
+def _hop_reads(
+    pipeline: Pipeline, statement: Statement, hops: int
+) -> tuple[list[Operator], int, bool]:
+    """Like :func:`_reads_of`, for a pipeline that begins with a hop.
+
+    The hop itself is needed only for later lookups, and for expressions, which load records.
+    """
+    hop, *following = pipeline
     stage = partial(expand.PrefetchLinks, _arguments(hop)[0])
     links = replace(hop, stage=expand.PrefetchLinks, open=stage)
-    readers = [*takewhile(lambda step: step.stage in _ROW_OPERATORS and not step.inner, following)]
-    return [links, hop, *readers] if readers else [links]
+    reads = [*takewhile(lambda step: step.stage in _ROW_OPERATORS and not step.inner, following)]
+    needed, is_whole = len(reads), False
+    if hops > 1 and hop.stage is not expand.Degree:
+        reads, lookups, is_whole = _reads_of(following, statement, hops - 1)
+        needed = max(needed, lookups)
+    return [links, hop, *reads], 2 + needed if needed else 1, is_whole
 
 
 def _arguments(operator: Operator) -> tuple[Any, ...]:

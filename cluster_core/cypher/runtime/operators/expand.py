@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import compress
 from typing import Final
 
@@ -51,6 +51,8 @@ _Pair = tuple[EntityId, EntityId]
 _Candidates = Iterable[tuple[Row, list[Hop]]]
 _HOPS_PER_PAIR: Final = 100
 """Looking up one pair in the store costs as much as scanning this many relationships."""
+_PREFETCHED_NODES_MAX: Final = 4_096
+"""After so many start nodes, a hop prefetches no more for its batch of rows."""
 
 
 @dataclass
@@ -145,12 +147,20 @@ class PrefetchLinks(Stage):
     """Precedes a hop in a prefetch plan. It passes on one row for each node that it has cached."""
 
     hop: HopSpec
+    seen: set[EntityId] = field(default_factory=set)
+    has_room: bool = True
 
     async def feed(self, rows: Rows) -> Batches:
-        hop = self.hop
-        by_node = {row[hop.near].id: row for row in with_nodes(rows, hop.near)}
-        if await self.run.store.prefetch_links(by_node, hop.direction, hop.types):
-            yield list(by_node.values())
+        if not self.has_room or len(self.seen) >= _PREFETCHED_NODES_MAX:
+            return
+        hop, unseen = self.hop, {}
+        for row in with_nodes(rows, hop.near):
+            if (node := row[hop.near].id) not in self.seen:
+                self.seen.add(node)
+                unseen[node] = row
+        self.has_room = await self.run.store.prefetch_links(unseen, hop.direction, hop.types)
+        if self.has_room:
+            yield list(unseen.values())
 
 
 @dataclass

@@ -116,6 +116,23 @@ async def test_a_hop_after_a_call_is_prefetched(server, monkeypatch, clauses, is
 
 
 @pytest.mark.parametrize(
+    "clauses",
+    [
+        "MATCH (n)-->(:P)-->(end) RETURN end.v",
+        "OPTIONAL MATCH (n)-->(p) OPTIONAL MATCH (p)-->(end) RETURN end.v",
+        "RETURN head([(n)-->()-->(end) | end.v])",
+    ],
+)
+async def test_a_second_hop_is_prefetched_too(server, monkeypatch, clauses):
+    await column(server, "CREATE (:T {k: i})-[:R]->(:P)-[:R]->({v: i})", count=10)
+    call = "CALL apoc.merge.node(['T'], {k: i}, {}, {v: 0}) YIELD node AS n"
+    reads = calls_of(monkeypatch, SnapshotReader, "adjacent")
+    rows = await rows_of(server, f"{ROWS} {call} {clauses}", count=10)
+    assert rows == [[i] for i in range(1, 11)]
+    assert len(reads) == 2
+
+
+@pytest.mark.parametrize(
     ("clauses", "expected"),
     [
         ("RETURN n", [1, 2, 3]),
