@@ -11,11 +11,22 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from tests.oracle.cases import Case
+from tests.oracle.database import Outcome
+from tests.oracle.regressions.confirmation import tallied
+from tests.oracle.regressions.overwrites import with_ties_broken
 
-__all__ = ["Suspect", "conflict_of"]
+__all__ = ["Reruns", "Suspect", "conflict_of"]
 
 _STORED: Final = ("graph", "random graph", "counters")
 _WITH_TIES: Final = ("rows without an order", "ties", "an unsorted list", "rows of a procedure")
+
+
+class Reruns(NamedTuple):
+    """Further runs of a case, which only a possible conflict needs."""
+
+    on_last_release: Callable[[], Outcome]
+    on_subject: Callable[[str], Outcome]
+    """Takes a text that replaces the case's statement."""
 
 
 class Suspect(NamedTuple):
@@ -24,12 +35,40 @@ class Suspect(NamedTuple):
     aspect: str
     case: Case
     release: str
-    varies: bool
-    """The subject's outcome depends on CIDs."""
+    neo4j: Outcome
+    runs: list[Outcome]
+    """Those of the subject."""
+    reruns: Reruns
+
+    @property
+    def text(self) -> str:
+        return self.case.statements[0].text
 
     def has(self, topics: str | tuple[str, ...], pattern: str) -> bool:
-        text = self.case.statements[0].text
-        return self.case.topic.startswith(topics) and re.search(pattern, text) is not None
+        return self.case.topic.startswith(topics) and re.search(pattern, self.text) is not None
+
+
+def _follows_its_list(suspect: Suspect) -> bool:
+    """Return True if the outcome varies, and each node ends as some order of the ties leaves it.
+
+    The subject itself runs those orders. No entry excuses a list without ties, so the rest of the
+    check holds such runs to Neo4j's results.
+    """
+    outcomes = [(run.graph, [answer.counters for answer in run.answers]) for run in suspect.runs]
+    if len(tallied(outcomes)) == 1:
+        return False
+    if any(len(run.graph) != len(suspect.neo4j.graph) for run in suspect.runs):
+        return False
+    unexplained = set().union(*map(_nodes, suspect.runs))
+    for text in with_ties_broken(suspect.text):
+        unexplained -= _nodes(suspect.reruns.on_subject(text))
+        if not unexplained:
+            return True
+    return False
+
+
+def _nodes(outcome: Outcome) -> set[str]:
+    return {repr(element) for (element,) in outcome.graph if not isinstance(element, list)}
 
 
 def _indexes_an_unsorted_list(suspect: Suspect) -> bool:
@@ -39,7 +78,7 @@ def _indexes_an_unsorted_list(suspect: Suspect) -> bool:
     ``l[i + 1]``, only 0.6.0 lets MARK leave one last node, as Neo4j does. With ``l[i]`` and its
     predecessor in a chain, only 0.5.0 and 0.7.0 store what Neo4j's order of creation gives.
     """
-    return suspect.varies and suspect.has("an unsorted list", r"UNWIND range\(0, size")
+    return suspect.has("an unsorted list", r"UNWIND range\(0, size") and _follows_its_list(suspect)
 
 
 def _unwinds_sorted_ties(suspect: Suspect) -> bool:
@@ -52,7 +91,7 @@ def _unwinds_sorted_ties(suspect: Suspect) -> bool:
     adjacent = r"ORDER BY x.id / 2 WITH collect"
     through_neighbours = r"ORDER BY x.id % \d.* WITH collect.*[->]\([mn]\)"
     topics = ("ties", "a list with ties")
-    return suspect.varies and suspect.has(topics, f"{adjacent}|{through_neighbours}")
+    return suspect.has(topics, f"{adjacent}|{through_neighbours}") and _follows_its_list(suspect)
 
 
 def _passes_ties_through_a_plugin(suspect: Suspect) -> bool:
@@ -61,7 +100,7 @@ def _passes_ties_through_a_plugin(suspect: Suspect) -> bool:
     Example: ``tx.run("UNWIND $pairs … MARK", …)``. Sorted pairs need the later row to win, as in
     0.6.0's ``apoc.cypher.doIt``. Unsorted matches have one result only if the later clause wins.
     """
-    return suspect.varies and suspect.has(_WITH_TIES, r"AS entries CALL oracle\.run")
+    return suspect.has(_WITH_TIES, r"AS entries CALL oracle\.run") and _follows_its_list(suspect)
 
 
 def _depends_on_neo4js_plan(suspect: Suspect) -> bool:
@@ -73,17 +112,23 @@ def _depends_on_neo4js_plan(suspect: Suspect) -> bool:
     """
     untyped = r"FOREACH \(n IN (COLLECT|CASE|\[\().*\| (SET|REMOVE) n\."
     may_scan = not suspect.case.graph.schema or suspect.has("a walk", r"-\(:Item \{id: 0\}\)")
-    is_eager = suspect.release == "0.5.0" and may_scan
-    return is_eager and not suspect.varies and suspect.has("a walk", untyped)
+    if not (suspect.release == "0.5.0" and may_scan and suspect.has("a walk", untyped)):
+        return False
+    return all(run.graph == suspect.reruns.on_last_release().graph for run in suspect.runs)
 
 
-def _changes_what_it_has_deleted(suspect: Suspect) -> bool:
-    """The statement has succeeded since 0.6.0, and must keep succeeding.
+def _succeeds_on_the_last_release(suspect: Suspect) -> bool:
+    """A statement that the last release accepts must keep succeeding, although Neo4j refuses it.
 
     Example: ``UNWIND [1, 2] AS i CREATE (n:Person {id: 6}) DELETE n SET n.age = 0``, where ``id``
     is unique. Neo4j refuses the passing duplicate, and 0.5.0 fails too.
     """
-    return suspect.release == "0.5.0" and suspect.has("", r"DELETE (\w+)\b.* (SET|REMOVE) \1\b")
+    allowed = _successes(suspect.neo4j) | _successes(suspect.reruns.on_last_release())
+    return all(_successes(run) <= allowed for run in suspect.runs)
+
+
+def _successes(outcome: Outcome) -> set[int]:
+    return {index for index, answer in enumerate(outcome.answers) if not answer.error}
 
 
 def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
@@ -92,7 +137,19 @@ def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
     Example: ``apoc.cypher.doIt("UNWIND $rows … SET x:Open REMOVE y:Open", …)``, where later rows
     undo every label. Earlier releases then counted nothing, as they wrongly did outside ``doIt``.
     """
-    return suspect.has("", r"CALL (apoc\.cypher\.doIt|oracle\.run)\(.*REMOVE ")
+    return (
+        suspect.has("", r"CALL (apoc\.cypher\.doIt|oracle\.run)\(.*REMOVE ")
+        and not suspect.neo4j.answers[0].counters
+        and all(run.graph == suspect.neo4j.graph for run in suspect.runs)
+        and all(map(_counts_only_undone_labels, suspect.runs))
+    )
+
+
+def _counts_only_undone_labels(outcome: Outcome) -> bool:
+    counters = outcome.answers[0].counters or {}
+    added = counters.get("labels-added")
+    undone = {"contains-updates": True, "labels-added": added, "labels-removed": added}
+    return counters in ({}, undone)
 
 
 _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] = {
@@ -100,8 +157,8 @@ _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] 
     "ties of a sorted list that write one element": (_STORED, _unwinds_sorted_ties),
     "tied rows in a plugin's list": (_STORED, _passes_ties_through_a_plugin),
     "a walk without a seek before FOREACH": (_STORED, _depends_on_neo4js_plan),
-    "a change of a deleted element": (("accepted",), _changes_what_it_has_deleted),
-    "undone writes in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
+    "a statement that the last release accepts": (("accepted",), _succeeds_on_the_last_release),
+    "undone labels in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
 }
 """Each with the aspects that it covers."""
 

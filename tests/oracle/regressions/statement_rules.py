@@ -17,7 +17,7 @@ from tests.oracle.cases import Case
 from tests.oracle.comparison import differences
 from tests.oracle.database import Outcome
 from tests.oracle.regressions.confirmation import CONFLICT, Deviation, against_all, tallied
-from tests.oracle.regressions.statement_conflicts import Suspect, conflict_of
+from tests.oracle.regressions.statement_conflicts import Reruns, Suspect, conflict_of
 from tests.oracle.report import described, only_in
 
 __all__ = ["judge"]
@@ -28,13 +28,18 @@ _WIDTH: Final = 300
 
 
 def judge(
-    case: Case, release: str, neo4j: Outcome, previous: list[Outcome], subject: list[Outcome]
+    case: Case,
+    release: str,
+    neo4j: Outcome,
+    reruns: Reruns,
+    previous: list[Outcome],
+    subject: list[Outcome],
 ) -> list[Deviation]:
     disagreements = against_all(partial(_disagreements, case, neo4j), previous or [neo4j], subject)
-    outcomes = [(run.graph, [answer.counters for answer in run.answers]) for run in subject]
-    varies, deviations = len(tallied(outcomes)) > 1, []
+    deviations = []
     for found in (*disagreements, *_instability(case, previous, subject)):
-        conflict = conflict_of(Suspect(found.kind.partition(":")[0], case, release, varies))
+        suspect = Suspect(found.kind.partition(":")[0], case, release, neo4j, subject, reruns)
+        conflict = conflict_of(suspect) if previous else None
         deviations.append(found._replace(kind=CONFLICT + conflict) if conflict else found)
     return deviations
 

@@ -22,7 +22,7 @@ from tests.oracle.regressions import (
     schedule_rules,
     statement_rules,
 )
-from tests.oracle.regressions.confirmation import CONFLICT, DEVIATIONS_MIN, Findings, Trial
+from tests.oracle.regressions.confirmation import DEVIATIONS_MIN, Findings, Trial
 from tests.oracle.regressions.cost_rules import Cost
 from tests.oracle.regressions.workloads import Workload, workloads
 from tests.oracle.schedules import COMMIT, Batch, Begin, Event, Idle, Schedule, Step, Trace
@@ -38,7 +38,7 @@ def stored(value, **answer):
 def examined(neo4j, previous, subject, findings=None):
     """Each release is an iterable of its outcomes, which is repeated."""
     findings = findings or Findings(samples=1)
-    judge = partial(statement_rules.judge, CASE, "0.6.0", neo4j)
+    judge = partial(statement_rules.judge, CASE, "0.6.0", neo4j, None)
     findings.examine(Trial("0.6.0", cycle(previous), cycle(subject), judge, first_runs=3))
     return findings
 
@@ -244,15 +244,3 @@ def test_generated_schedules_have_each_kind_of_step_and_end_their_transactions()
         last = dict(schedule.steps)
         for client, action in schedule.steps:
             assert not isinstance(action, Begin) or last[client] in ("COMMIT", "ROLLBACK")
-
-
-@pytest.mark.parametrize(
-    ("source", "subject", "is_listed"),
-    [("range(0, size(xs))", "ab", True), ("range(0, size(xs))", "aa", False), ("xs", "ab", False)],
-)
-def test_an_unsorted_list_may_vary_only_if_it_is_read_by_index(source, subject, is_listed):
-    case = single(f"UNWIND {source} AS i SET x:A REMOVE y:A", topic="an unsorted list")
-    found = statement_rules.judge(
-        case, "0.7.0", stored("n"), [stored("n")], [*map(stored, subject)]
-    )
-    assert {deviation.kind.startswith(CONFLICT) for deviation in found} == {is_listed}

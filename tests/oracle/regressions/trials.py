@@ -26,6 +26,7 @@ from tests.oracle.regressions import cost_rules, schedule_rules, statement_rules
 from tests.oracle.regressions.confirmation import Findings, Trial
 from tests.oracle.regressions.contexts import PLUGINS, without_plugin
 from tests.oracle.regressions.interleavings import SERVER_OPTIONS
+from tests.oracle.regressions.statement_conflicts import Reruns
 from tests.oracle.regressions.workloads import Workload
 from tests.oracle.runs import bolt_url_of, by_graph, kotoba_cluster, kotoba_server, record
 from tests.oracle.schedules import Schedule
@@ -80,8 +81,12 @@ def _case_trials(
             neo4j = recording.get(without_plugin(case))
             first_runs = _GRAPHS if any(s.may_write for s in case.statements) else 1
             shared = tee(runs_on[subject](case), len(releases))
+            reruns = Reruns(
+                cache(partial(next, runs_on[releases[0]](case))),
+                cache(partial(_run_with_text, runs_on[subject], case)),
+            )
             for release, runs in zip(releases, shared, strict=True):
-                judge = partial(statement_rules.judge, case, release, neo4j)
+                judge = partial(statement_rules.judge, case, release, neo4j, reruns)
                 yield Trial(release, runs_on[release](case), runs, judge, first_runs)
 
 
@@ -151,6 +156,11 @@ def _outcomes(database: Database, case: Case) -> Iterator[Outcome]:
     yield database.run(case)
     for number in count(1):
         yield database.run_anew(case, with_schema=number >= _GRAPHS)
+
+
+def _run_with_text(runs_of: Callable[[Case], Iterator[Outcome]], case: Case, text: str) -> Outcome:
+    (statement,) = case.statements
+    return next(runs_of(case._replace(statements=(statement._replace(text=text),))))
 
 
 def _repeated(run: Callable, argument: object) -> Iterator:
