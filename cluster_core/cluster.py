@@ -79,8 +79,7 @@ class KotobaCluster(
       for Bolt drivers, if your program serves them.
     - ``surroundings`` gives :meth:`issues` the host facts that only your program knows.
     - ``refusals`` names the causes for which your program turns clients away at present
-      (``server/refusals.py``). It is called five times a second. ``is_balanced`` says that only
-      a load balancer can send those clients elsewhere.
+      (``server/refusals.py``). It is called five times a second.
     - ``settings`` gives ``SHOW SETTINGS`` your program's settings.
     - ``open_engine`` is called at startup, and again when a full disk has room; all Raft state is
       then rebuilt from disk. After any other disk failure the server has no replicas until the
@@ -109,7 +108,6 @@ class KotobaCluster(
         other_cluster: OtherCluster | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
         refusals: Callable[[], Sequence[str]] = tuple,
-        is_balanced: bool = False,
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
@@ -135,7 +133,6 @@ class KotobaCluster(
             other_cluster=other_cluster,
             surroundings=surroundings,
             refusals=refusals,
-            is_balanced=is_balanced,
             http_get=http_get,
             settings=settings,
         )

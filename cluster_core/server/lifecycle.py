@@ -120,7 +120,6 @@ class Lifecycle:
         other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
         refusals: Callable[[], Sequence[str]],
-        is_balanced: bool,
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
@@ -168,7 +167,6 @@ class Lifecycle:
             Refusals,
             causes=refusals,
             is_available=self._can_substitute,
-            is_balanced=is_balanced,
         )
         self._settings = settings
         self._diagnostics: Diagnostics | None = None

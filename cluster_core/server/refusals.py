@@ -4,8 +4,8 @@ Such a server diverts its clients if it has a *substitute*: an available peer th
 clients. It then leaves the routing tables and fails its readiness probes. The best available server
 has no substitute, so a cause that all servers share takes none out of service.
 
-A server that lacks only signing keys still serves passwords and API keys. It fails its probes only
-if it is *balanced*: its routing tables name a load balancer, so nothing else can divert a driver.
+A server that lacks only signing keys still serves passwords and API keys. It passes its probes, or
+an outage of the identity provider would stall every rolling restart and rollback.
 
 Servers exchange their states only while one of them refuses. A peer that has sent none is no
 substitute: it may run an earlier release, and share the cause.
@@ -63,13 +63,10 @@ class Refusals:
         rpc: PeerRpc,
         causes: Callable[[], Sequence[str]],
         is_available: Callable[[], bool],
-        *,
-        is_balanced: bool,
     ) -> None:
         self._rpc = rpc
         self._causes = causes
         self._is_available = is_available
-        self._is_balanced = is_balanced
         self.own: list[str] = []
         """This server's causes at the latest check."""
         self._looks = 0
@@ -95,8 +92,7 @@ class Refusals:
         ]
 
     def fails_probes(self) -> bool:
-        is_partial = self.own == ["signing_keys"]
-        return bool(self.substitutes()) and (self._is_balanced or not is_partial)
+        return bool(self.substitutes()) and self.own != ["signing_keys"]
 
     def of(self, server: NodeId) -> list[str]:
         """Describe the refusals of a server, each as the predicate of a sentence."""

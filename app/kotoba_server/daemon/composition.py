@@ -278,7 +278,6 @@ def _compose(
         ),
         surroundings=surroundings,
         refusals=refusals,
-        is_balanced=settings.bolt_routing == "dialled",
         http_get=http_get,
         settings=lambda: listed_settings(settings),
     )

@@ -18,7 +18,6 @@ async def in_service(world: World, *causes: str) -> list[bool]:
     nodes = world.nodes[: len(causes)]
     for node, cause in zip(nodes, causes, strict=True):
         node.cluster.node.refusals._causes = cause.split
-        node.cluster.node.refusals._is_balanced = True
     await asyncio.sleep(1.0)
     return [await node.ask(attracts_clients) for node in nodes]
 
@@ -40,16 +39,16 @@ def test_only_the_servers_that_refuse_least_stay_in_service():
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
         first, _, last = world.nodes
-        log, keys = "query_log", "signing_keys"
+        log, tls = "query_log", "certificate"
         assert await in_service(world, log, "", "") == [False, True, True]
         assert (await last.ask(lambda cluster: cluster.check_health())).reasons == [
             f"{first.name} cannot write its query log, and refuses data requests"
         ]
         assert await in_service(world, log, log, log) == [True, True, True]
-        assert await in_service(world, f"{log} {keys}", keys, keys) == [False, True, True]
+        assert await in_service(world, f"{log} {tls}", tls, tls) == [False, True, True]
         assert await in_service(world, "", "", "") == [True, True, True]
         assert (await last.ask(lambda cluster: cluster.check_health())).is_healthy
-        assert await in_service(world, keys, keys, "") == [False, False, True]
+        assert await in_service(world, tls, tls, "") == [False, False, True]
         await last.ask(lambda cluster: cluster.node.hand_over())
         assert await in_service(world, keys, keys) == [True, True]
 
@@ -65,7 +64,7 @@ def test_a_peer_of_an_earlier_release_is_no_substitute(monkeypatch):
     play(0, scenario, config=IDLE)
 
 
-def test_a_server_that_lacks_only_signing_keys_passes_its_probes_unless_it_is_balanced():
+def test_a_server_that_lacks_only_signing_keys_passes_its_probes():
     async def check(cluster) -> None:
         for causes, is_ready in ("signing_keys", True), ("signing_keys query_log", False):
             cluster.node.refusals._causes = causes.split
