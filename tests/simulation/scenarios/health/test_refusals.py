@@ -50,7 +50,7 @@ def test_only_the_servers_that_refuse_least_stay_in_service():
         assert (await last.ask(lambda cluster: cluster.check_health())).is_healthy
         assert await in_service(world, tls, tls, "") == [False, False, True]
         await last.ask(lambda cluster: cluster.node.hand_over())
-        assert await in_service(world, keys, keys) == [True, True]
+        assert await in_service(world, tls, tls) == [True, True]
 
     play(0, scenario, config=IDLE)
 
