@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from importlib import import_module
 
@@ -9,4 +10,5 @@ from kotoba_server.process_tuning import tune_process
 
 if __name__ == "__main__":
     tune_process()
+    gc.disable()  # until the server's modules are imported
     import_module(f"kotoba_server.daemon.{sys.argv[1]}").main()

@@ -13,10 +13,10 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cache, partial
 from importlib import import_module
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster_core.common.release import VERSION
-from cluster_core.common.scheduling.supervision import Supervisor
+from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen, KotobaError
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.drain import DRAIN_S, drain
@@ -43,12 +43,14 @@ __all__ = ["Mode", "Running", "running"]
 
 log = logging.getLogger("kotoba.server")
 
+_API_DELAY_S: Final = 5.0
+
 
 class Mode(NamedTuple):
     """The choices of the program that starts a server. No operator's setting makes them."""
 
     is_standalone: bool = False
-    """No cluster can be searching for the server."""
+    """No cluster can be searching for the server. It loads its rarer routes after its start."""
     is_in_memory: bool = False
     admin_is_owner: bool = False
     """As in ``KeyConfig``."""
@@ -80,7 +82,10 @@ async def running(
             bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
         lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
-        _import_server(with_engine=bool(settings.column_cache_bytes or settings.bolt_address))
+        _import_server(
+            with_engine=bool(settings.column_cache_bytes or settings.bolt_address),
+            with_api=not mode.is_standalone,
+        )
         sign_on, plugins = _single_sign_on(settings), _plugins(settings)
         cluster = _compose(
             settings,
@@ -111,21 +116,31 @@ async def running(
         raise CommandFailed(f"cannot start: {error}") from None
     following = _follow_certificates(tls, transport.supervisor)
     refreshing = transport.supervisor.start("signing keys", sign_on.run) if sign_on else None
+    loading = spawn(_load_api_soon(cast("Gateway", transport.app)))
     try:
         yield Running(settings, cluster, transport)
     finally:
+        loading.cancel()
         following.cancel()
         if refreshing is not None:
             refreshing.cancel()
         await cluster.stop()
 
 
+async def _load_api_soon(gateway: Gateway) -> None:
+    """Load the deferred routes unasked, before an upgrade of the package can replace them."""
+    await asyncio.sleep(_API_DELAY_S)
+    await gateway.load_api()
+
+
 @cache  # Later servers of a process must not freeze the earlier ones.
-def _import_server(*, with_engine: bool) -> None:
+def _import_server(*, with_engine: bool, with_api: bool) -> None:
     """Import the server's modules. They are never freed, so the garbage collector skips them."""
     gc.disable()
     import_module("cluster_core.cluster")
     import_module("kotoba_server.gateway.main")
+    if with_api:
+        import_module("kotoba_server.gateway.api")
     if with_engine:
         # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
         import_module("cluster_core.coordinator.statements.execution.statements")
@@ -299,6 +314,7 @@ def _compose(
 
     transport.app = gateway = create_app(
         cluster,
+        defer_api=mode.is_standalone,
         forward_default=settings.forward,
         hosts=settings.hosts,
         allowed_origins=settings.allowed_origins,

@@ -92,6 +92,7 @@ def test_the_modules_of_a_first_statement_import_no_library_that_it_does_not_nee
         "cluster_core.cluster",
         "cluster_core.coordinator.statements.execution.statements",
         "kotoba_server.bolt.connection",
+        "kotoba_server.daemon.opened_server",
         "kotoba_server.daemon.serve",
         "kotoba_server.gateway.main",
         "kotoba_server.peers.transport",
