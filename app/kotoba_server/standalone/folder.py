@@ -9,10 +9,11 @@ File         Locked by                 Meaning
 ``openers``  Each opener, shared       The server stops once it gets this lock exclusively. It
                                        keeps the lock until it exits, so a late opener waits for
                                        the stop, and then starts a new server.
-``server``   The server, for its life  The opener that gets this lock empties the file, and
+``server``   The server, for its life  If it is free, an opener empties the file, locks it, and
                                        passes the lock to a new server. That writes its
                                        ``Manifest`` into the file when it is ready.
-``mutex``    An opener, briefly        Testing a lock means taking it, so openers take turns.
+``mutex``    An opener, briefly        Openers take turns to start a server, and to close. No
+                                       request needs it, so a suspended opener delays none.
 ===========  ========================  ==========================================================
 """
 
@@ -26,7 +27,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
-__all__ = ["CannotOpen", "Endpoints", "Manifest", "SharedFolder", "try_lock"]
+__all__ = ["CannotOpen", "Endpoints", "Manifest", "SharedFolder", "is_held", "try_lock"]
 
 _STATE: Final = "kotoba-open"
 
@@ -94,9 +95,17 @@ class SharedFolder:
     def is_stopping(self) -> bool:
         """Return True if a server runs, but has no opener. The caller holds the mutex."""
         with self.open("server") as server, self.open("openers") as openers:
-            if try_lock(server):
+            if not is_held(server):
                 return False
             return try_lock(openers) or not try_lock(openers, fcntl.LOCK_SH)
+
+
+def is_held(file: IO[bytes] | int) -> bool:
+    """Return True if a file is locked exclusively. Concurrent tests do not affect each other."""
+    try:
+        return not try_lock(file, fcntl.LOCK_SH)
+    finally:
+        fcntl.flock(file, fcntl.LOCK_UN)
 
 
 def try_lock(file: IO[bytes] | int, mode: int = fcntl.LOCK_EX) -> bool:

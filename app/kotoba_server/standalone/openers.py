@@ -19,7 +19,7 @@ from typing import IO, Any, Final
 from cluster_core.common.durable_files import write_atomically
 from kotoba_server.private_files import close_to_others
 from kotoba_server.standalone.child import Child
-from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, try_lock
+from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, is_held
 
 __all__ = ["FolderOpener", "MemoryOpener"]
 
@@ -97,13 +97,11 @@ class FolderOpener:
         folder = self._folder
         while folder.contains("openers", self._hold):
             with folder.open("server") as server:
-                with folder.mutex():
-                    is_vacant, content = try_lock(server), server.read()
-                    if is_vacant and content:
-                        server.truncate(0)
-                manifest = Manifest.parse(content)
-                if is_vacant:
-                    return self._start(server, manifest)
+                if is_held(server):
+                    manifest = Manifest.parse(server.read())
+                else:
+                    request = self._claim(server)
+                    manifest = None if request is None else self._start(server, request)
             if manifest is not None:
                 return self._reachable(manifest)
             time.sleep(_POLL_S)  # another opener is starting the server
@@ -115,21 +113,30 @@ class FolderOpener:
             return manifest
         raise CannotOpen(f"{path} is open as {served}: in another container, or before a move")
 
-    def _start(self, server: IO[bytes], crashed: Manifest | None) -> Manifest:
-        self._check()
-        path, lock = str(self._folder.path), server.fileno()
-        if not self._folder.key_file.exists():
-            write_atomically(self._folder.key_file, f"{secrets.token_hex()}\n".encode())
-            close_to_others(self._folder.key_file)
-        request = {"folder": path, "key": self._read_key(), "given": self._given, "lock": lock}
-        if crashed is not None and crashed.folder == path:  # its drivers may still be dialling
-            request["preferred"] = crashed.settings
+    def _claim(self, server: IO[bytes]) -> dict[str, Any] | None:
+        """Take the server's lock, and return its request, unless another opener was quicker."""
+        with self._folder.mutex():
+            if is_held(server):
+                return None
+            self._check()
+            if not self._folder.key_file.exists():
+                write_atomically(self._folder.key_file, f"{secrets.token_hex()}\n".encode())
+                close_to_others(self._folder.key_file)
+            path, crashed = str(self._folder.path), Manifest.parse(server.read())
+            request = {"folder": path, "key": self._read_key(), "given": self._given}
+            if crashed is not None and crashed.folder == path:  # its drivers may still be dialling
+                request["preferred"] = crashed.settings
+            server.truncate(0)
+            fcntl.flock(server, fcntl.LOCK_EX)  # last, since a fork would keep it after the server
+        return request | {"lock": server.fileno()}
+
+    def _start(self, server: IO[bytes], request: Mapping[str, Any]) -> Manifest:
         with self._folder.open("server.log") as log:
             if (logged := log.seek(0, os.SEEK_END)) > _LOG_BYTES_MAX:
                 logged = log.truncate(0)
-            child = Child(_SERVER, log, [lock])
-            server.close()
+            child = Child(_SERVER, log, [server.fileno()])
             try:
+                server.close()
                 return _start(child, request, log, logged)
             finally:
                 child.detach()

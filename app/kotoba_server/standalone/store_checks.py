@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -17,7 +16,7 @@ from cluster_core.common.versioning.data_format import (
     has_data,
 )
 from cluster_core.errors import StorageDamaged, StorageFailed
-from kotoba_server.standalone.folder import CannotOpen, SharedFolder, try_lock
+from kotoba_server.standalone.folder import CannotOpen, SharedFolder, is_held
 
 __all__ = ["check_before_start", "refuse_if_served", "stored_settings"]
 
@@ -67,7 +66,7 @@ def refuse_if_served(path: Path) -> None:
 def _is_served(path: Path) -> bool:
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        return not try_lock(descriptor, fcntl.LOCK_SH)
+        return is_held(descriptor)
     finally:
         os.close(descriptor)
 

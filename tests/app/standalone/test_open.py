@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import httpx
@@ -14,6 +15,7 @@ import pytest
 
 import kotobadb
 from kotoba_client import Client, Forbidden
+from kotoba_server.standalone.folder import SharedFolder
 from tests.app.standalone.observed import servers_of
 from tests.formats.folder import opened, unpack
 from tests.waiting import eventually
@@ -185,3 +187,13 @@ async def test_the_key_guards_an_open_cluster_without_being_stored(tmp_path):
     with kotobadb.open(tmp_path) as db:
         assert_needs_the_key(db)
         assert db.request("GET", "/v1/keys")["keys"] == []
+
+
+def test_threads_share_a_server_and_wait_for_no_suspended_opener(tmp_path):
+    with ThreadPoolExecutor(4) as pool:
+        openers = [*pool.map(kotobadb.open, [tmp_path] * 4)]
+        assert len(servers_of(tmp_path)) == 1
+        with SharedFolder(tmp_path).mutex():
+            assert [*pool.map(count, openers, timeout=60)] == [0] * 4
+        [*pool.map(kotobadb.Database.close, openers)]
+    assert servers_of(tmp_path) == []

@@ -82,3 +82,10 @@ def test_the_package_imports_nothing_of_the_database():
     program = "import kotobadb, sys; print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert {"cluster_core.errors", "fastapi", "pydantic", "rocksdict"}.isdisjoint(imported)
+
+
+def test_a_refusal_keeps_the_manifest_of_a_crashed_server(tmp_path):
+    (state := unpack("format-10", tmp_path) / "kotoba-open").mkdir()
+    for name in ("mutex", "openers", "server"):
+        (state / name).write_text('{"folder": null, "given": {}, "settings": {}}')
+    assert "from format 10" in refusal(tmp_path, tmp_path, kotobadb.FormatUpgradeWarning)
