@@ -22,10 +22,13 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
+
+from cluster_core.common.durable_files import write_atomically
 
 __all__ = ["CannotOpen", "Endpoints", "Manifest", "SharedFolder", "is_held", "try_lock"]
 
@@ -75,6 +78,11 @@ class SharedFolder:
         """Open a file to read or append. Each call has its own lock, even in one process."""
         descriptor = os.open(self.state / name, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         return open(descriptor, "r+b", buffering=0)
+
+    def create_key(self) -> None:
+        draft = self.state / "admin-key.new"
+        draft.touch(0o600)
+        write_atomically(self.key_file, f"{secrets.token_hex()}\n".encode(), draft=draft)
 
     @contextmanager
     def mutex(self) -> Iterator[None]:

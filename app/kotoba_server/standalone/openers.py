@@ -16,7 +16,6 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
-from cluster_core.common.durable_files import write_atomically
 from kotoba_server.private_files import close_to_others
 from kotoba_server.standalone.child import Child
 from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, is_held
@@ -68,7 +67,8 @@ class FolderOpener:
             if not folder.state.is_dir():
                 self._check()
                 folder.state.mkdir(mode=0o700, parents=True, exist_ok=True)
-                close_to_others(folder.path)
+                with suppress(PermissionError):  # a mounted volume; its files are private
+                    close_to_others(folder.path)
             self._hold = undo.enter_context(folder.open("openers"))
             fcntl.flock(self._hold, fcntl.LOCK_SH)
             manifest = self._attach()
@@ -120,8 +120,7 @@ class FolderOpener:
                 return None
             self._check()
             if not self._folder.key_file.exists():
-                write_atomically(self._folder.key_file, f"{secrets.token_hex()}\n".encode())
-                close_to_others(self._folder.key_file)
+                self._folder.create_key()
             path, crashed = str(self._folder.path), Manifest.parse(server.read())
             request = {"folder": path, "key": self._read_key(), "given": self._given}
             if crashed is not None and crashed.folder == path:  # its drivers may still be dialling

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from unittest.mock import Mock
 
 import httpx
 import neo4j
@@ -197,3 +198,10 @@ def test_threads_share_a_server_and_wait_for_no_suspended_opener(tmp_path):
             assert [*pool.map(count, openers, timeout=60)] == [0] * 4
         [*pool.map(kotobadb.Database.close, openers)]
     assert servers_of(tmp_path) == []
+
+
+def test_a_writable_folder_of_another_user_opens_with_a_private_key(tmp_path, monkeypatch):
+    tmp_path.chmod(0o777)
+    monkeypatch.setattr("pathlib.Path.chmod", Mock(side_effect=PermissionError))
+    with kotobadb.open(tmp_path):
+        assert (tmp_path / "admin-key").stat().st_mode & 0o077 == 0
