@@ -22,9 +22,10 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import re
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
@@ -78,6 +79,15 @@ class SharedFolder:
         """Open a file to read or append. Each call has its own lock, even in one process."""
         descriptor = os.open(self.state / name, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         return open(descriptor, "r+b", buffering=0)
+
+    def read_key(self) -> str:
+        with suppress(FileNotFoundError):
+            if re.fullmatch(rb"[!-~]{32,256}", key := self.key_file.read_bytes().strip()):
+                return key.decode()
+        raise CannotOpen(
+            f"{self.key_file} holds no API key. For a new key, close the folder everywhere, and "
+            "open it without that file"
+        )
 
     def create_key(self) -> None:
         draft = self.state / "admin-key.new"

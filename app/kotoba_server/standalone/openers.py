@@ -73,7 +73,7 @@ class FolderOpener:
             fcntl.flock(self._hold, fcntl.LOCK_SH)
             manifest = self._attach()
             self._require_agreement(manifest)
-            self.key: Final = self._read_key()
+            self.key: Final = self._folder.read_key()
             undo.pop_all()
         self._given = manifest.given  # for a successor of this server
 
@@ -122,7 +122,7 @@ class FolderOpener:
             if not self._folder.key_file.exists():
                 self._folder.create_key()
             path, crashed = str(self._folder.path), Manifest.parse(server.read())
-            request = {"folder": path, "key": self._read_key(), "given": self._given}
+            request = {"folder": path, "key": self._folder.read_key(), "given": self._given}
             if crashed is not None and crashed.folder == path:  # its drivers may still be dialling
                 request["preferred"] = crashed.settings
             server.truncate(0)
@@ -147,9 +147,6 @@ class FolderOpener:
             self._given = _normalized(self._given)
             check_before_start(self._folder, self._given, self._warn)
             self._is_checked = True
-
-    def _read_key(self) -> str:
-        return self._folder.key_file.read_text(errors="replace").strip()
 
     def _require_agreement(self, manifest: Manifest) -> None:
         def differing(settings: Mapping[str, Any]) -> list[str]:

@@ -89,3 +89,11 @@ def test_a_refusal_keeps_the_manifest_of_a_crashed_server(tmp_path):
     for name in ("mutex", "openers", "server"):
         (state / name).write_text('{"folder": null, "given": {}, "settings": {}}')
     assert "from format 10" in refusal(tmp_path, tmp_path, kotobadb.FormatUpgradeWarning)
+
+
+@pytest.mark.parametrize("content", [b"", b"short", b"\xff" * 64])
+def test_a_damaged_key_file_is_named(tmp_path, content):
+    (tmp_path / "kotoba-open").mkdir()
+    (tmp_path / "admin-key").write_bytes(content)
+    with pytest.raises(kotobadb.OpenFailed, match="/admin-key holds no API key"):
+        kotobadb.open(tmp_path)
