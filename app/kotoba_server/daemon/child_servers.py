@@ -32,9 +32,10 @@ _ATTEMPTS: Final = 5
 
 
 def hide_variables(*, but: Collection[str] = ()) -> None:
-    """Remove the variables of settings, which the parent may have for some other server."""
+    """Remove the variables of settings and traces, which the parent has for other purposes."""
     for name in list(os.environ):
-        if name.upper().startswith(PREFIX) and name[len(PREFIX) :].lower() not in but:
+        is_setting = name.upper().startswith(PREFIX) and name[len(PREFIX) :].lower() not in but
+        if is_setting or name.startswith("OTEL_"):
             del os.environ[name]
 
 

@@ -205,3 +205,13 @@ def test_a_writable_folder_of_another_user_opens_with_a_private_key(tmp_path, mo
     monkeypatch.setattr("pathlib.Path.chmod", Mock(side_effect=PermissionError))
     with kotobadb.open(tmp_path):
         assert (tmp_path / "admin-key").stat().st_mode & 0o077 == 0
+
+
+def test_the_programs_tracing_does_not_concern_the_server(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys; sys.modules['opentelemetry.sdk'] = None"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "unused")
+    with kotobadb.open() as db:
+        assert count(db) == 0
