@@ -10,7 +10,7 @@ import gc
 import json
 import os
 import sys
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from threading import Thread
@@ -67,7 +67,7 @@ def main() -> None:
             stored = stored_settings(path, request.given)
             _run(request, reply, stored, _Watch(SharedFolder(path), request.lock))
             give_to_owner(path)
-    except (CannotOpen, CommandFailed, SettingError) as error:
+    except (CannotOpen, CommandFailed, SettingError, OSError) as error:
         reply({"error": as_keywords(str(error))})
         os._exit(1)
     os._exit(0)  # The last opener is waiting, and the store is closed.
@@ -94,11 +94,12 @@ class _Watch:
             raise CannotOpen(f"cannot open {self._folder.path}: no space left on device")
 
     async def run(self, stopped: asyncio.Event) -> None:
-        while self._folder.contains("server", self._server):
-            if not stopped.is_set() and try_lock(self._openers):
-                self._server.truncate(0)
-                stopped.set()
-            await asyncio.sleep(_POLL_S)
+        with suppress(OSError):  # Without this watch, nothing would ever stop the server.
+            while self._folder.contains("server", self._server):
+                if not stopped.is_set() and try_lock(self._openers):
+                    self._server.truncate(0)
+                    stopped.set()
+                await asyncio.sleep(_POLL_S)
         # The store writes by path, so even an orderly stop could damage a new graph at that path.
         os._exit(1)
 

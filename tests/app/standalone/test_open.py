@@ -215,3 +215,12 @@ def test_the_programs_tracing_does_not_concern_the_server(tmp_path, monkeypatch)
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "unused")
     with kotobadb.open() as db:
         assert count(db) == 0
+
+
+def test_the_server_ends_if_it_cannot_watch_its_folder(tmp_path):
+    (loop := tmp_path / "loop").symlink_to("server")
+    with other_process(tmp_path / "graph", "print(flush=True); input()") as opener:
+        opener.stdout.readline()
+        loop.replace(tmp_path / "graph/kotoba-open/server")
+        opener.kill()
+    eventually(lambda: not servers_of(tmp_path / "graph"), 60, "the stop")
