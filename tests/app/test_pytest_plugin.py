@@ -7,10 +7,14 @@ import subprocess
 import sys
 import tomllib
 from contextlib import closing
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 import pytest
 
+from cluster_core import ClusterConfig
+from kotoba_server.daemon.scratch_servers import _FIXED
+from kotoba_server.standalone.options import explicit_settings
 from pytest_kotoba import Servers
 from tests.documents import COMMAND_S, ROOT, blocks_of
 from tests.waiting import eventually
@@ -172,3 +176,8 @@ def test_a_variable_shortens_the_pause_between_expiry_sweeps(monkeypatch):
         for _ in range(2):  # the second sweep follows a whole pause
             database.cypher("CREATE (:Code {sent: 0})")
             eventually(lambda: not database.cypher("MATCH (c:Code) RETURN c"), 45, "expiry")
+
+
+def test_its_limits_are_the_defaults_of_the_core_on_any_machine():
+    config = explicit_settings(_FIXED).cluster_config()
+    assert replace(config, memory_bytes_max=None) == ClusterConfig(partition_count=1)

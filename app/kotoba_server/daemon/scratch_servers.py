@@ -11,9 +11,10 @@ import logging
 import os
 import sys
 from contextlib import AsyncExitStack
+from dataclasses import asdict
 from typing import Final
 
-from cluster_core.common.config import StorageConfig
+from cluster_core.common.config import LimitConfig, StorageConfig
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.supervision import spawn
 from kotoba_server.client_settings import SettingError
@@ -25,11 +26,19 @@ from kotoba_server.settings import NodeSettings, load_settings
 
 __all__ = ["main"]
 
+_SCALED_LIMITS: Final = {
+    name
+    for name, field in NodeSettings.model_fields.items()
+    if isinstance(extra := field.json_schema_extra, dict) and extra["budget_divisor"]
+}
 _FIXED: Final = {
     "partition_count": 1,
     "column_cache_bytes_max": StorageConfig().column_cache_bytes_max,
     "search_index_bytes_max": StorageConfig().search_index_bytes_max,
+    "memory_bytes_max": 1 << 40,
+    **{name: value for name, value in asdict(LimitConfig()).items() if name in _SCALED_LIMITS},
 }
+"""No limit follows the machine's memory, so that a test has one outcome everywhere."""
 _CHOICES: Final = (
     *("stay_open", "row_order", "neo4j_behaviours", "expiry_interval_ms"),
     *("import_dir", "export_dir", "plugins_dir", "plugin_variables", "plugin_memory_bytes_max"),
