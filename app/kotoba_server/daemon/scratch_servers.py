@@ -20,6 +20,7 @@ from cluster_core.common.scheduling.supervision import spawn
 from kotoba_server.client_settings import SettingError
 from kotoba_server.daemon.child_servers import hide_variables, start_server, take_reply_pipe
 from kotoba_server.daemon.composition import Mode
+from kotoba_server.daemon.dev_cluster import HOST, free_run
 from kotoba_server.logs import configure_logs
 from kotoba_server.plugins.protocol import LoadFailed
 from kotoba_server.settings import NodeSettings, load_settings
@@ -78,7 +79,10 @@ async def _serve(settings: NodeSettings) -> None:
 
 
 async def _start(stack: AsyncExitStack, settings: NodeSettings) -> dict[str, str]:
-    server = await start_server(stack, settings, Mode(is_standalone=True, is_in_memory=True))
+    # Ports rotate, so that a driver left over from one test does not reach a later test's server.
+    ports = {name: f"{HOST}:{free_run(1)}" for name in ("address", "bolt_address")}
+    mode = Mode(is_standalone=True, is_in_memory=True)
+    server = await start_server(stack, settings, mode, preferred=ports)
     await server.cluster.ready()
     return {"bolt_url": f"bolt://{server.settings.bolt_address}", "http_url": server.settings.url}
 
