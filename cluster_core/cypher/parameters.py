@@ -1,7 +1,8 @@
 """Conversion of an embedding program's parameters to Cypher values.
 
-Programs may pass objects that a statement never reads, as a spare parameter or a field of a row.
-An unsupported value in such a place is kept, and is reported only if the statement fails on it.
+Programs may pass any object that a statement ignores, tests for null or returns. So an unsupported
+value is kept, and is reported only if the statement fails on it. Frames and arrays are the
+exception, since ``UNWIND`` would take an unconverted one for a single row.
 """
 
 from __future__ import annotations
@@ -17,10 +18,11 @@ from cluster_core.graph.model.values import Problem, invalid
 __all__ = ["with_converted_parameters"]
 
 _LEAVES: Final = frozenset(KINDS) - {list, dict}
+_ARRAY_LIBRARIES: Final = ("numpy", "pandas", "polars", "pyarrow")
 
 
 def with_converted_parameters(statement: Statement) -> Statement:
-    """Raises InvalidRequest if the statement names a parameter of an unsupported type."""
+    """Raises InvalidRequest if the statement names an unsupported frame or array, or a cycle."""
     given: Any = statement.parameters
     if not isinstance(given, Mapping):
         from kotoba_client.array_values import named_values
@@ -32,7 +34,9 @@ def with_converted_parameters(statement: Statement) -> Statement:
         try:
             parameters[name] = _converted(value, reasons)
         except (TypeError, ValueError, OverflowError, RecursionError) as error:
-            if re.search(rf"\$`?{re.escape(str(name))}(?!\w)", statement.text):
+            is_array = type(value).__module__.partition(".")[0] in _ARRAY_LIBRARIES
+            is_named = re.search(rf"\$`?{re.escape(str(name))}(?!\w)", statement.text)
+            if is_named and (is_array or isinstance(error, RecursionError)):
                 raise invalid([{"where": f"parameters.{name}", "why": str(error)}]) from None
             reasons.append(str(error))
         if reasons:
@@ -41,12 +45,14 @@ def with_converted_parameters(statement: Statement) -> Statement:
 
 
 def _converted(value: Any, reasons: list[str]) -> Datum:
-    """Convert ``value`` without changing it. ``reasons`` gets the errors of the entries of maps."""
+    """Convert ``value`` without changing it. ``reasons`` gets the errors of its items."""
     if type(value) in _LEAVES:
         return value
+    if type(value) is tuple:
+        value = list(value)
     if type(value) is list:
         is_flat = _LEAVES.issuperset(map(type, value))
-        return value if is_flat else [_converted(item, reasons) for item in value]
+        return value if is_flat else [_entry(item, reasons) for item in value]
     if type(value) is dict and {str}.issuperset(map(type, value)):
         is_flat = _LEAVES.issuperset(map(type, value.values()))
         return value if is_flat else {key: _entry(item, reasons) for key, item in value.items()}

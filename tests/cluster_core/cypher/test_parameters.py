@@ -109,11 +109,11 @@ async def test_an_unsupported_value_names_its_parameter(cluster):
         with pytest.raises(TypeError, match=r"^parameters\.x: ") as refusal:
             parameters_to_json({"x": value})
         with pytest.raises(InvalidRequest) as embedded:
-            await cluster.execute_cypher("RETURN $x", {"x": value})
+            await cluster.execute_cypher("CREATE ({x: $x})", {"x": value})
         assert embedded.value.detail == str(refusal.value)
     cycle = []
     cycle.append(cycle)
-    for value in (cycle, np.uint64(2**63)):
+    for value in (cycle, np.uint64(2**63), periods, np.array([1j]), pl.LazyFrame()):
         with pytest.raises(InvalidRequest, match=r"parameters\.x: "):
             await cluster.execute_cypher("RETURN $x", {"x": value})
 
@@ -134,3 +134,9 @@ async def test_an_unsupported_value_is_accepted_until_it_is_needed(cluster):
             with pytest.raises(InvalidRequest, match=r"parameters\.rows: object is not"):
                 await run(f"{create} {use}", given)
     assert (await cluster.execute_cypher("MATCH (n) RETURN n.a")).rows == [[1]]
+
+
+async def test_an_unsupported_value_passes_through_a_statement(cluster):
+    for value in (object(), [1, 1j], Decimal(1) / 3):
+        result = await cluster.execute_cypher("RETURN $x, $x IS NULL", {"x": value})
+        assert result.rows == [[value, False]]
