@@ -1,5 +1,7 @@
 """Compares what drivers, probes, log shippers and plugins get from servers with equal settings.
 
+``embedding_program.py`` adds the pytest fixture, and the parameters of an embedded server.
+
 The working tree may add fields to a document, but not lose or change one. Values that differ
 between two runs, such as times and ports, are compared by their form.
 """
@@ -8,6 +10,8 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,9 +20,11 @@ from typing import Any, Final
 import httpx
 import neo4j
 
+from tests.documents import ROOT
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.contexts import PLUGINS
 from tests.oracle.runs import bolt_url_of, kotoba_cluster
+from tests.previous_release import extract
 from tests.waiting import eventually
 
 __all__ = ["differences", "examine"]
@@ -58,7 +64,8 @@ _VOLATILE: Final = ("time", "elapsedTimeMs", "source", "transactionId", "version
 
 def examine(release: str, commit: str) -> Findings:
     """Compare the working tree with a release that has plugins and a query log."""
-    findings, before, after = Findings(1), _observe(commit), _observe(None)
+    findings = Findings(1)
+    before, after = (_observe(source) | _observe_embedding(source) for source in (commit, None))
     for kind in before:
         if lines := [*differences(before[kind], after[kind])]:
             findings.confirmed[kind] = [Deviation(kind, 1, [f"against {release}:", *lines])]
@@ -95,6 +102,15 @@ def _observe(commit: str | None) -> dict[str, Any]:
         }
         text = json.dumps(observed).replace(cluster.nodes["node1"].bolt_address, "BOLT")
         return json.loads(text.replace(cluster.urls[0], "HTTP"))
+
+
+def _observe_embedding(commit: str | None) -> dict[str, Any]:
+    program = Path(__file__).with_name("embedding_program.py")
+    with TemporaryDirectory() as extracted, TemporaryDirectory() as folder:
+        source = ROOT if commit is None else extract(commit, extracted)
+        path = f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
+        command = ["env", path, sys.executable, "-P", program]
+        return json.loads(subprocess.check_output(command, cwd=folder, timeout=300))
 
 
 def _result(session: neo4j.Session, text: str) -> object:
