@@ -56,9 +56,9 @@ def connect_folder(given: Mapping[str, Any], *, may_create: bool) -> Iterator[st
     if not (may_create or os.path.exists(os.path.expanduser(folder))):
         raise CommandFailed(f"--folder: {folder} does not exist", exit_code=2)
     with held_open(folder, {}) as opener:
-        url = connect({**given, "url": [opener.endpoints().http_url]})
-        if not (given.get("user") or given.get("key_file")):
-            use_credentials({"api_key": opener.key})
+        has_login = any(given.get(name) for name in ("user", "key_file", "password_file"))
+        login = {} if has_login else {"key_file": opener.key_file}
+        url = connect({**given, **login, "url": [opener.endpoints().http_url]})
         use_options({"--folder": folder, **_repeated_options(given, [], {})})
         yield url
 

@@ -63,6 +63,7 @@ class FolderOpener:
         self._folder = folder = SharedFolder(Path(path).expanduser().resolve())
         self._given, self._warn = dict(settings), warn
         self._is_checked = False
+        self.key_file: Final = folder.key_file
         with _os_errors(folder.path), ExitStack() as undo:
             if not folder.state.is_dir():
                 self._check()

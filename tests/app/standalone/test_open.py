@@ -224,3 +224,11 @@ def test_the_server_ends_if_it_cannot_watch_its_folder(tmp_path):
         loop.replace(tmp_path / "graph/kotoba-open/server")
         opener.kill()
     eventually(lambda: not servers_of(tmp_path / "graph"), 60, "the stop")
+
+
+def test_a_command_does_not_read_the_key_of_another_cluster(tmp_path, monkeypatch):
+    monkeypatch.setenv("KOTOBA_KEY_FILE", "absent")
+    monkeypatch.setenv("KOTOBA_USER", "stranger")
+    program = "from kotoba_server.cli import client; client()"
+    command = [sys.executable, "-c", program, "cypher", f"--folder={tmp_path}", "RETURN 6 * 7"]
+    assert b"42" in subprocess.check_output(command, stdin=subprocess.DEVNULL)
