@@ -1,6 +1,6 @@
 """Audit log: structured lines for refused requests and administrative actions.
 
-Each line has the time, the user or API key id if known, the client address from the ASGI scope, the
+Each line has the time, the user or API key id if known, the client address, the
 route and the outcome. Keys, tokens, passwords and bodies are never logged, nor is the name of a
 failed login, which may be a misplaced password. Client text is escaped, so that a client cannot
 forge a line.
@@ -16,11 +16,9 @@ import logging
 from collections import Counter
 from typing import Final
 
-from starlette.types import Scope
-
 from cluster_core.common.security.principals import OIDC_PREFIX, USER_PREFIX, Principal
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
-from kotoba_server.request_ids import request_id_of
+from kotoba_server.request_info import RequestInfo
 
 __all__ = ["AUDIT_LOG", "AuditLog"]
 
@@ -41,7 +39,7 @@ _log.setLevel(logging.INFO)  # regardless of --log-level
 
 
 class AuditLog:
-    """Writes audit lines. ``scope`` is the ASGI request scope."""
+    """Writes audit lines."""
 
     def __init__(self) -> None:
         self._refusals = _RateLimitedLog("refused")
@@ -50,13 +48,15 @@ class AuditLog:
         """Other users must not crowd out the lines of admins."""
         self._polls = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
-    def refused(self, scope: Scope, outcome: str, key_id: str = "", reason: str = "") -> None:
+    def refused(
+        self, request: RequestInfo, outcome: str, key_id: str = "", reason: str = ""
+    ) -> None:
         """Log a refused request; ``outcome`` is its error code."""
-        self._refusals.write(scope, outcome, key_id, reason=reason)
+        self._refusals.write(request, outcome, key_id, reason=reason)
 
     def administered(
         self,
-        scope: Scope,
+        request: RequestInfo,
         status: int,
         identity: Principal,
         statement: str = "",
@@ -69,10 +69,10 @@ class AuditLog:
         ``names`` has the users, roles and databases that neither path nor statement shows.
         ``is_change`` is false only if the request is known to have changed nothing.
         """
-        line = (scope, str(status), identity.id, statement, names)
+        line = (request, str(status), identity.id, statement, names)
         if is_change:
             _log.info(_ADMINISTRATION, extra=_fields(*line, is_whole=identity.is_admin))
-        elif scope["path"] == FOLLOWERS_PATH:
+        elif request.path == FOLLOWERS_PATH:
             self._polls.write(*line)
         else:
             (self._reads if identity.is_admin else self._reads_of_others).write(*line)
@@ -91,7 +91,7 @@ class _RateLimitedLog:
 
     def write(
         self,
-        scope: Scope,
+        request: RequestInfo,
         outcome: str,
         key_id: str,
         statement: str = "",
@@ -106,7 +106,7 @@ class _RateLimitedLog:
             asyncio.get_running_loop().call_later(self._window_s or WINDOW_S, self._end_window)
         self._lines += 1
         _log.info(
-            self._event, extra=_fields(scope, outcome, key_id, statement, names, reason=reason)
+            self._event, extra=_fields(request, outcome, key_id, statement, names, reason=reason)
         )
 
     def _end_window(self) -> None:
@@ -118,7 +118,7 @@ class _RateLimitedLog:
 
 
 def _fields(
-    scope: Scope,
+    request: RequestInfo,
     outcome: str,
     key_id: str,
     statement: str,
@@ -132,15 +132,15 @@ def _fields(
         shown = text if is_whole else text[:TEXT_CHARACTERS_MAX]
         return shown.encode("unicode_escape").decode("ascii")
 
-    client = scope.get("client") or ("unknown", 0)
+    client = request.address or ("unknown", 0)
     is_user = key_id.startswith((USER_PREFIX, OIDC_PREFIX))
     fields = {
         "outcome": outcome,
         **({"user": key_id.removeprefix(USER_PREFIX)} if is_user else {"key_id": key_id or None}),
         "client": f"{client[0]}:{client[1]}",
-        "method": escaped(scope.get("method", "WEBSOCKET")),
-        "path": escaped(scope.get("given_path") or scope["path"]),
-        "request_id": request_id_of(scope).decode(),
+        "method": escaped(request.method or "WEBSOCKET"),
+        "path": escaped(request.path),
+        "request_id": request.request_id.decode(),
     }
     if statement:
         fields["statement"] = escaped(statement)

@@ -8,6 +8,7 @@ request without one gets an id only when it fails, so that the fast path pays no
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from secrets import token_hex
 from typing import Final
 
@@ -15,7 +16,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.common.reports import tracing
 
-__all__ = ["REQUEST_ID", "note_id", "request_id_of", "with_id"]
+__all__ = ["REQUEST_ID", "note_id", "request_id_in", "with_id"]
 
 REQUEST_ID: Final = b"x-request-id"
 _USABLE: Final = re.compile(rb"[!-~]{1,128}")
@@ -27,13 +28,10 @@ def note_id(scope: Scope, value: bytes) -> None:
         scope["request_id"] = value
 
 
-def request_id_of(scope: Scope) -> bytes:
-    """Return the client's request id, or generate and remember one."""
-    for name, value in scope["headers"]:
-        if name == REQUEST_ID:
-            note_id(scope, value)
-    request_id: bytes = scope.setdefault("request_id", token_hex(8).encode())
-    return request_id
+def request_id_in(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Return the client's request id, or else a new one."""
+    given = [value for name, value in headers if name == REQUEST_ID and _USABLE.fullmatch(value)]
+    return given[-1] if given else token_hex(8).encode()
 
 
 async def with_id(app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:

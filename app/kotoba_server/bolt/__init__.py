@@ -4,7 +4,7 @@
 
     bytes ──► framing ──► packstream ──► messages ──► session      state machine, no I/O
                                                          │
-    bytes ◄── connection ◄─────────────────────────── handler      calls the database
+    bytes ◄── connection ◄─────────────────────────── handler      calls the executor
 
 ``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms,
 ``routing`` lists the servers for a driver, and ``consistency`` chooses strong or causal reads.

@@ -10,15 +10,14 @@ applies only to read mode, and a transaction that asks for causal reads itself i
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
-from cluster_core.common.types import Consistency, IsolationLevel, Timestamp
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.messages import Options
 from kotoba_server.gateway.neo4j.bookmarks import session_in
-from kotoba_server.gateway.transaction_metadata import isolation_in
+from kotoba_server.gateway.transaction_options import TransactionOptions
 
-__all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "TransactionMode", "mode_of"]
+__all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "options_of"]
 
 METADATA_KEY: Final = "kotoba.consistency"
 """It has a prefix because the other keys of the metadata belong to the application."""
@@ -28,28 +27,24 @@ STALENESS_MS_MAX: Final = 2_000
 after about the same time."""
 
 
-class TransactionMode(NamedTuple):
-    """Access mode, read consistency and isolation level, as the database's API takes them."""
-
-    read_only: bool = False
-    session: Timestamp | None = None
-    consistency: Consistency = "strong"
-    max_staleness_ms: int | None = None
-    isolation: IsolationLevel | None = None
-
-
-def mode_of(options: Options, read_default: str) -> TransactionMode:
+def options_of(given: Options, read_default: str) -> TransactionOptions:
     """``read_default`` is the server's level for read mode. Raises InvalidRequest."""
-    is_read_mode = options.mode == "r"
-    level = read_default if is_read_mode else "strong"
-    if options.tx_metadata:
-        level = options.tx_metadata.get(METADATA_KEY, level)
-    session = session_in(options.bookmarks) if options.bookmarks else None
-    isolation = isolation_in(options.tx_metadata)
-    if level == "strong":
-        return TransactionMode(is_read_mode, session, isolation=isolation)
-    if level == "read_your_writes":  # the API's level of that name is strong without a session
-        return TransactionMode(True, session, "eventual", STALENESS_MS_MAX)
-    raise InvalidRequest(
-        f"The transaction metadata {METADATA_KEY} must be 'strong' or 'read_your_writes'"
+    options = TransactionOptions(
+        read_only=given.mode == "r",
+        session=session_in(given.bookmarks) if given.bookmarks else None,
+        timeout_ms=given.tx_timeout,
+        metadata=given.tx_metadata,
+        is_implicit=given.tx_type == "IMPLICIT",
     )
+    level = read_default if options.read_only else "strong"
+    if given.tx_metadata:
+        level = given.tx_metadata.get(METADATA_KEY, level)
+    if level == "read_your_writes":  # the API's level of that name is strong without a session
+        options.consistency, options.max_staleness_ms = "eventual", STALENESS_MS_MAX
+        options.read_only = True
+        options.write_advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
+    elif level != "strong":
+        raise InvalidRequest(
+            f"The transaction metadata {METADATA_KEY} must be 'strong' or 'read_your_writes'"
+        )
+    return options

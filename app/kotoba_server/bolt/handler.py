@@ -1,4 +1,4 @@
-"""Bolt request handler: executes one client's messages in order against the database.
+"""Bolt request handler: translates one client's messages, in order, into calls of its executor.
 
 Authorization is shared with HTTP (:mod:`kotoba_server.gateway.access`) and repeated for each
 message, so after a revocation a client can neither send requests nor commit an open transaction.
@@ -13,16 +13,15 @@ from functools import partial
 from math import inf
 from secrets import randbits
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
-from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError, Refusing, Terminated, Unavailable
 from kotoba_server.bolt import messages
-from kotoba_server.bolt.consistency import METADATA_KEY, TransactionMode, mode_of
+from kotoba_server.bolt.consistency import options_of
 from kotoba_server.bolt.failures import failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import (
@@ -36,13 +35,9 @@ from kotoba_server.bolt.messages import (
 )
 from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.bolt.results import FailedResult, OpenResult, scalar_records
-from kotoba_server.bolt.routing import database_name, has_graph, route_response, routing_table
+from kotoba_server.bolt.routing import database_name, route_response, routing_table
 from kotoba_server.bolt.session import Session
-from kotoba_server.bolt.summaries import (
-    NotificationFilter,
-    greeting,
-    summary_of,
-)
+from kotoba_server.bolt.summaries import greeting, summary_of
 from kotoba_server.bolt.values import (
     legacy_revive,
     legacy_structure_of,
@@ -50,24 +45,23 @@ from kotoba_server.bolt.values import (
     revive,
     structure_of,
 )
-from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, executor_of, identity_of
-from kotoba_server.gateway.access.authentication import (
-    LoginRevoked,
-    PasswordUnchecked,
-    basic_authorization,
+from kotoba_server.gateway.access import (
+    Caller,
+    digest_of,
 )
+from kotoba_server.gateway.access.authentication import LoginRevoked, PasswordUnchecked
+from kotoba_server.gateway.access.credentials import Credentials
 from kotoba_server.gateway.access.rate_limits import TokenBucket
+from kotoba_server.gateway.databases import has_graph
+from kotoba_server.gateway.executor import BOLT, CypherExecutor, Interrupted
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
-from kotoba_server.gateway.neo4j.errors import Interrupted, WriteInReadMode, reports_client_timeout
+from kotoba_server.gateway.neo4j.errors import reports_client_timeout
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
-from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Draining, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
-from kotoba_server.query_log import QueryLog, log_failure
-
-if TYPE_CHECKING:
-    from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
+from kotoba_server.gateway.transaction_options import NotificationFilter
+from kotoba_server.query_log import QueryLog
 
 __all__ = ["OUT_BYTES", "BoltHandler"]
 
@@ -84,7 +78,6 @@ _LOGGED: Final = ("RUN", "BEGIN", "COMMIT")
 
 _DONE: Final = success({})
 _HAS_MORE: Final = success({"has_more": True})
-_CANCELLED: Final = "The transaction has been terminated. The client cancelled the statement"
 
 
 class BoltHandler:
@@ -118,41 +111,19 @@ class BoltHandler:
         self._budget = gateway.parameter_memory.budget
         self._allocation = Allocation(gateway.parameter_memory)
         """The memory of the current message. An open result takes over that of its RUN."""
-        self._scope: dict[str, Any] = {
-            "type": "bolt",
-            "method": "BOLT",
-            "path": "HELLO",
-            "client": client,
-            "headers": [],
-            "state": {},
-        }
-        """An ASGI-like scope, which access control and the audit log expect."""
-        self._credentials: list[tuple[bytes, bytes]] = []
-        """The headers of the last accepted login, which have left the scope."""
+        self._connection_id = f"bolt-{randbits(31)}"
+        self._caller = Caller("bolt", client, "BOLT", "HELLO")
+        self._executor = CypherExecutor(gateway.database, gateway.access, BOLT, self._caller)
+        self._executor.on_client = partial(_describe, self._connection_id, self._routing_table)
         self._byte_limit: TokenBucket | None = None
         self._is_admitted = False
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
-        self._transaction: CypherTransaction | None = None
-        self._session_database = DATABASE
-        """The database that BEGIN or RUN names, or else the home database."""
-        self._transaction_database = DATABASE
-        self._begun = Options()
-        self._has_used_graph = False
-        """True once a statement of the transaction has fixed its database."""
-        self._mode = TransactionMode()
-        self._default_filter = self._filter = NotificationFilter()
-        """The notification filters of the connection and of the current transaction."""
+        self._default_filter = NotificationFilter()
         self._driver = ""
-        self._reports_client_timeout = False
-        self._commits = False
-        """True if the current message may already have committed something."""
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._has_lasting_effects = False
         """True if a retry of the current transaction would repeat committed changes."""
-        self._cancel_scope = CancelScope(partial(Interrupted, _CANCELLED))
-        self._connection_id = f"bolt-{randbits(31)}"
-        self._client: ClientInfo | None = None
 
     @property
     def owner(self) -> Owner | None:
@@ -162,10 +133,11 @@ class BoltHandler:
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
         started, self._response_start, name = perf_counter(), len(self.out), "UNREAD"
-        was_ignoring, self._commits = self.session.ignores, False
+        was_ignoring = self._executor.is_interrupted = self.session.ignores
+        self._executor.may_have_committed = False
         try:
             request = await self._read(data)
-            name = self._scope["path"] = request.name
+            name = self._caller.path = request.name
             if self._query_log is not None and name in _LOGGED:
                 self._open_entry(self._query_log, request)
             if isinstance(request, messages.Goodbye):
@@ -174,8 +146,9 @@ class BoltHandler:
                 try:
                     response = await self._do(request)
                 except (PasswordUnchecked, LoginRevoked) as refusal:
-                    if self._is_admitted or not await self._log_in_again(refusal):
+                    if self._is_admitted:
                         raise
+                    await self._log_in(refusal)
                     response = await self._do(request)
                 self.session.succeed(request)
                 self.out += response
@@ -187,18 +160,17 @@ class BoltHandler:
             del self.out[self._response_start :]
             error = presentable(exception, doing=f"answering {name} of Bolt")
             if name == "UNREAD" and self._query_log is not None:  # it may have been a RUN
-                self._scope["path"] = name
+                self._caller.path = name
                 with suppress(Unavailable):
                     self._open_entry(self._query_log, None)
-            log_failure(self._scope, error)
+            self._caller.log_failure(error)
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
             del error  # a cycle with this frame would keep all of the statement's memory
         except CancelledError as cancellation:
-            log_failure(self._scope, cancellation)
+            self._caller.log_failure(cancellation)
             raise
-        if self._query_log is not None:
-            self._scope["state"].pop("logged", None)
+        self._caller.log_entry = None
         if self._byte_limit is not None and self.session.is_authenticated:
             self._byte_limit.spend(len(self.out) - self._response_start)
         self._allocation.close()
@@ -209,9 +181,10 @@ class BoltHandler:
         """Open the query log's entry for a message that is not ignored. Raises Unavailable."""
         if self.session.ignores or not self.session.is_authenticated:
             return
-        entry = query_log.open(self._scope, self._transaction_database)
-        if self._transaction is not None:
-            entry.transaction_id, entry.metadata = self._transaction.id, self._begun.tx_metadata
+        entry = self._caller.log_entry = query_log.open(self._caller, self._caller.database)
+        if (transaction := self._executor.transaction) is not None:
+            entry.database, entry.transaction_id = transaction.database, transaction.handle.id
+            entry.metadata = transaction.options.metadata
         elif isinstance(request, messages.Run | messages.Begin):
             entry.database = database_name(request.options.db, entry.caller)
             entry.metadata = request.options.tx_metadata
@@ -229,20 +202,17 @@ class BoltHandler:
     def interrupt(self) -> None:
         """Stop the running statement, because the client stopped waiting. A commit goes on."""
         self.session.interrupt()
-        if self._commits and self._client is not None:
-            self._client.leave()
-        if not self._commits:
-            self._cancel_scope.cancel()
+        self._executor.interrupt()
 
     def shutdown_error(self) -> KotobaError:
         """Return the error for an aborted transaction. It is transient only if a retry is safe."""
-        if self._transaction is None or self._transaction.is_open:
+        if (transaction := self._executor.transaction) is None or transaction.handle.is_open:
             return Draining()
-        return presentable(self._transaction.end_error(), doing="stopping")
+        return presentable(transaction.handle.end_error(), doing="stopping")
 
     def refuse(self, error: KotobaError) -> None:
         """Report ``error`` and end the session."""
-        self._access.audit.note_refusal(self._scope, error)
+        self._access.audit.note_refusal(self._caller, error)
         self.out += failure(failure_of(error, self.session.version, commits=False))
         self.end()
 
@@ -272,9 +242,9 @@ class BoltHandler:
                 response = await self._take(request.wanted, sends=type(request) is messages.Pull)
             case messages.Begin():
                 await self._begin(request.options)
-                response = success({"db": self._session_database})
+                response = success({"db": self._caller.database})
             case messages.Commit():
-                response = await self._commit()
+                response = success({"bookmark": bookmark_of(await self._executor.commit())})
             case messages.Route():
                 response = success(await self._route(request))
             case messages.Hello():
@@ -288,7 +258,7 @@ class BoltHandler:
         metadata = greeting(self._connection_id, self.session.version)
         if not self.session.has_logon:
             metadata |= await self._log_on(asked.principal, asked.credentials)
-        self._default_filter = NotificationFilter().overridden(asked)
+        self._default_filter = asked.filter_over(self._default_filter)
         self._driver = asked.driver
         if self.session.version < _WITH_ELEMENT_IDS:
             if "utc" in (asked.patch_bolt or ()):
@@ -301,19 +271,17 @@ class BoltHandler:
 
     async def _log_on(self, name: object, secret: str | None) -> dict[str, Any]:
         """Authenticate by a password, an API key or a token, and return the response's metadata."""
-        self._scope["headers"], self._scope["state"], self._credentials = [], {}, []
+        caller = Caller("bolt", self._caller.address, "BOLT", self._caller.path)
+        self._caller = self._executor.caller = caller
         if secret:
             is_key = not isinstance(name, str) or self._is_key(secret)
-            given = (
-                f"Bearer {secret}".encode() if is_key else basic_authorization(str(name), secret)
-            )
-            self._scope["headers"] = [(b"authorization", given)]
+            caller.credentials = Credentials(None if is_key else str(name), secret)
         try:
             self._admit()
-        except PasswordUnchecked:
-            await self._check_password()
+        except PasswordUnchecked as refusal:
+            await self._log_in(refusal)
             self._admit()
-        principal = identity_of(self._scope)
+        principal = caller.identity
         # A message is decoded before it names its database, and so counts for the previous one.
         self._allocation.owner = Owner(Tenant(database_name(None, principal), principal.tenant))
         return {"credentials_expired": True} if principal.must_change_password else {}
@@ -323,60 +291,40 @@ class BoltHandler:
         key = self._database.authenticate_key(digest_of(secret.strip()), may_be_old=True)
         return key is not None and bool(key.id)
 
-    async def _check_password(self) -> None:
-        with self._access.audit.noting_refusals(self._scope):
-            await self._access.log_in(self._scope, SIGNED_IN)
-        self._credentials, self._scope["headers"] = self._scope["headers"], []
+    async def _log_in(self, refusal: Unauthorized) -> None:
+        """Check the connection's password or token now, as a new connection would.
 
-    async def _log_in_again(self, refusal: Unauthorized) -> bool:
-        """Return True if the connection's password is valid now, as a new connection would find.
-
-        Drivers do not retry on a pooled connection whose password was changed and then restored.
+        Drivers do not retry on a pooled connection that logged on while the cluster was open, or
+        whose password was changed and then restored.
         """
-        if isinstance(refusal, PasswordUnchecked):  # it logged on while the cluster was open
-            await self._check_password()
-            return True
-        self._scope["headers"] = self._credentials
         try:
-            await self._access.log_in(self._scope, SIGNED_IN)
-        except KotobaError:
-            return False
-        finally:
-            self._scope["headers"] = []
-        return True
+            await self._access.authenticator.log_in(self._caller)
+        except KotobaError as error:
+            if isinstance(refusal, LoginRevoked):
+                raise refusal from None
+            self._access.audit.note_refusal(self._caller, error)
+            raise
 
     def _admit(self) -> None:
         """Admit one more request under the key's limits."""
         try:
             if self._is_admitted:
-                self._access.admit_more(self._scope)
-                if (client := self._client) is not None:
-                    client.principal = executor_of(self._scope)
-                    client.is_admin = client.principal.is_admin
+                self._access.admit_more(self._caller)
             else:
-                self._access.admit(self._scope, SIGNED_IN)
+                self._access.admit(self._caller)
                 self._is_admitted = True
-                self._byte_limit = self._access.byte_limit(self._scope)
+                self._byte_limit = self._access.byte_limit(self._caller)
             if self._byte_limit is not None:
                 self._byte_limit.take(0)
         except KotobaError as error:
-            self._access.audit.note_refusal(self._scope, error)
-            raise
-
-    def _check(self) -> None:
-        try:
-            self._access.check(self._scope)
-        except KotobaError as error:
-            self._access.audit.note_refusal(self._scope, error)
+            self._access.audit.note_refusal(self._caller, error)
             raise
 
     def _release(self) -> None:
         self._has_lasting_effects = False
-        if self._transaction is not None:
-            self._transaction.rollback()
-            self._transaction = None
+        self._executor.rollback()
         if self._is_admitted:
-            self._access.leave(self._scope)
+            self._access.leave(self._caller)
             self._is_admitted = False
 
     # Statements and transactions.
@@ -384,64 +332,36 @@ class BoltHandler:
     async def _begin(self, options: Options) -> None:
         self._admit()
         await self._apply_options(options)
-        self._begun, self._has_used_graph = options, False
         # A home database need not exist, and its user must still be able to send commands.
-        exists = await has_graph(self._database, executor_of(self._scope), self._session_database)
-        self._begin_on(self._session_database if exists else SYSTEM_DATABASE)
-
-    def _begin_on(self, database: str) -> None:
-        options, self._transaction_database = self._begun, database
-        client = self._new_client(options)
-        if self._query_log is not None:
-            self._query_log.watch_transaction(self._scope, client)
-        self._transaction = self._served(database).begin_cypher(
-            read_only=self._mode.read_only,
-            consistency=self._mode.consistency,
-            session=self._mode.session,
-            max_staleness_ms=self._mode.max_staleness_ms,
-            timeout_ms=self._timeout_of(options),
-            eager_constraints=True,
-            integer_ids=True,
-            stream=True,
-            client=client,
-            isolation=self._mode.isolation,
-        )
-        self._transaction.is_implicit = options.tx_type == "IMPLICIT"
-
-    def _new_client(self, options: Options) -> ClientInfo:
-        client = self._client = client_of(self._scope)
-        client.connection_id, client.metadata = self._connection_id, options.tx_metadata
-        client.wants_notifications = not self._filter.is_off
-        client.routing_table = partial(self._routing_table, client.principal)
-        return client
+        name = self._caller.database
+        exists = name == DATABASE or await has_graph(self._database, self._caller.principal, name)
+        self._executor.begin(name if exists else SYSTEM_DATABASE)
 
     async def _run(self, run: messages.Run) -> bytes:
         self._admit()
-        if self._transaction is None:
+        executor, transaction = self._executor, self._executor.transaction
+        if transaction is None:
             await self._apply_options(run.options)
-        elif (owner := self._allocation.owner) is not None:
-            self.session.reserve(self._budget, owner.tenant)
-        statement = await self._served(self._session_database).prepare_cypher(
-            run.statement, run.parameters, integer_ids=True, convert=False
-        )
-        if self._query_log is not None:
-            statement = self._scope["state"]["logged"].watch(statement)
-        needs = statement.program.requirements
-        database = needs.database_in(self._session_database)
+        else:
+            executor.resume(transaction)
+            if (owner := self._allocation.owner) is not None:
+                self.session.reserve(self._budget, owner.tenant)
+        statement = await executor.prepare(run.statement, run.parameters)
         try:
-            result = await self._execute(statement, database, run.options)
+            result = await executor.run(statement)
         except CypherError as error:
-            log_failure(self._scope, error)
+            self._caller.log_failure(error)
             is_read = error.phase == RUNTIME and statement.required_access == "read"
             if not (is_read and statement.program.columns):
                 raise
             return self._open(FailedResult(error.detached()), statement.program.columns, 0)
         assert not result.truncated
-        bookmark = bookmark_of(result.session) if self._transaction is None else None
-        self._has_committed = self._commits and self._transaction is None
-        database = SYSTEM_DATABASE if needs.command else database
+        bookmark = None if transaction else bookmark_of(executor.options.session or 0)
+        self._has_committed = executor.may_have_committed and transaction is None
+        needs = statement.program.requirements
+        database = SYSTEM_DATABASE if needs.command else needs.use or self._caller.database
         opened = OpenResult(result, bookmark, self._allocation.hand_over(), database)
-        self._has_lasting_effects |= self._commits or statement.program.may_batch
+        self._has_lasting_effects |= executor.may_have_committed or statement.program.may_batch
         return self._open(opened, result.columns, result.elapsed_ms)
 
     def _open(
@@ -452,61 +372,13 @@ class BoltHandler:
                 "fields": list(columns),
                 "t_first": round(elapsed_ms),
                 "qid": self.session.open(result),
-                "db": self._session_database,
+                "db": self._caller.database,
             }
         )
 
-    async def _execute(self, statement: Statement, database: str, options: Options) -> CypherResult:
-        kind = statement.required_access
-        writes = kind in ("write", "schema")
-        with self._access.authorizing_statement(self._scope, statement, database):
-            if writes and self._mode.read_only:
-                advice = "use a write transaction"
-                if self._mode.consistency != "strong":
-                    advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
-                raise WriteInReadMode(f"Writing in read access mode not allowed: {advice}")
-            if self._transaction is not None:
-                if not self._has_used_graph and statement.program.requirements.uses_graph:
-                    await self._move_transaction(database)
-                statement.program.requirements.require_transaction_on(
-                    self._transaction_database, self._session_database
-                )
-                batches = self._transaction.is_implicit and statement.program.in_transactions
-                self._commits = kind == "schema" or (writes and batches)
-                with self._interruptible():
-                    return await self._transaction.run(statement)
-            self._commits = writes
-            with self._interruptible():
-                return await self._served(self._session_database).execute_cypher(
-                    statement,
-                    consistency=self._mode.consistency,
-                    session=self._mode.session,
-                    max_staleness_ms=self._mode.max_staleness_ms,
-                    timeout_ms=self._timeout_of(options),
-                    stream=True,
-                    client=self._new_client(options),
-                )
-
-    async def _move_transaction(self, database: str) -> None:
-        """Continue on the database of the first graph statement, which may name it with ``USE``."""
-        assert self._transaction is not None
-        self._has_used_graph = True
-        if database != self._transaction_database and self._transaction.is_open:
-            await self._database.find_database(database)
-            self._transaction.rollback()
-            self._begin_on(database)
-
-    async def _commit(self) -> bytes:
-        assert self._transaction is not None
-        self._check()
-        self._commits = not self._mode.read_only
-        # A commit can precede its bookmark, if that came from a server with a faster clock.
-        session = max(await self._transaction.commit(), self._mode.session or 0)
-        return success({"bookmark": bookmark_of(session)})
-
     async def _take(self, wanted: messages.RowRange, *, sends: bool) -> bytes:
         if not self._has_committed:
-            self._check()
+            self._executor.check_access()
         result, left = self.session.result(wanted.qid), wanted.n
         if isinstance(result, FailedResult):
             raise result.error.detached()
@@ -515,8 +387,8 @@ class BoltHandler:
         if sends or left != -1 or result.part.plan is not None:
             while left and not result.is_exhausted:
                 if result.needs_part:
-                    self._check()
-                    with self._interruptible():
+                    self._executor.check_access()
+                    with self._executor.interruptible():
                         await result.next_part()
                 rows = result.take(left)
                 left -= 0 if left == -1 else len(rows)
@@ -528,7 +400,7 @@ class BoltHandler:
             if not result.is_exhausted:
                 return _HAS_MORE
         self.session.close(wanted.qid)
-        notifications = self._filter.select(result.notifications)
+        notifications = self._executor.options.notifications.select(result.notifications)
         summary = summary_of(result.part, notifications, self.session.version, result.database)
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
@@ -592,43 +464,21 @@ class BoltHandler:
         self._admit()
         options = route.options if isinstance(route.options, Options) else Options(db=route.options)
         if options.imp_user:
-            self._impersonate(options.imp_user)
-        principal = executor_of(self._scope)
+            self._executor.impersonate(options.imp_user)
+        principal = self._caller.principal
         table = await self._routing_table(principal, route.context, options.db)
         return route_response(table, principal, options.db, self._driver)
 
-    def _impersonate(self, name: str) -> None:
-        with self._access.audit.noting_refusals(self._scope):
-            self._access.impersonate(self._scope, name)
-
-    async def _apply_options(self, options: Options) -> None:
-        if options.imp_user:
-            self._impersonate(options.imp_user)
-        principal = executor_of(self._scope)
-        name = self._session_database = database_name(options.db, principal)
-        if self._query_log is not None:
-            self._scope["state"]["logged"].database = name
-        if options.db and name != DATABASE:
-            await has_graph(self._database, principal, name, is_required=True)
+    async def _apply_options(self, given: Options) -> None:
+        if given.imp_user:
+            self._executor.impersonate(given.imp_user)
+        principal = self._caller.principal
+        name = self._caller.database = database_name(given.db, principal)
+        options = options_of(given, self._database.config.bolt_read_consistency)
+        options.notifications = given.filter_over(self._default_filter)
+        await self._executor.configure(options, must_exist=bool(given.db))
         self._allocation.owner = Owner(Tenant(name, principal.tenant))
         OWNER.set(self._allocation.owner)
-        self._mode = mode_of(options, self._database.config.bolt_read_consistency)
-        self._filter = self._default_filter.overridden(options)
-        limits = self._database.config.limits
-        self._reports_client_timeout = reports_client_timeout(options.tx_timeout, limits)
-
-    def _served(self, database: str) -> CypherDatabase:
-        return self._database if database == DATABASE else self._database.database(database)
-
-    def _timeout_of(self, options: Options) -> int | None:
-        longest = self._database.config.limits.cypher_timeout_ms_max
-        return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
-
-    def _interruptible(self) -> CancelScope:
-        """Raise Interrupted after :meth:`interrupt`. A statement that commits stops itself."""
-        if self.session.ignores:
-            raise Interrupted(f"{_CANCELLED} before it started")
-        return self._cancel_scope
 
     # Responses.
 
@@ -639,11 +489,16 @@ class BoltHandler:
         if is_ignored and not is_final:
             self.out += IGNORED
         else:
+            timeout_ms = self._executor.options.timeout_ms
             metadata = failure_of(
                 error,
                 self.session.version,
-                commits=self._commits,
-                client_timeout=self._reports_client_timeout,
+                commits=self._executor.may_have_committed,
+                client_timeout=reports_client_timeout(timeout_ms, self._database.config.limits),
             )
             self.out += failure(metadata)
         self.session.fail(fatal=is_final)
+
+
+def _describe(connection_id: str, routes: Callable[..., Any], client: ClientInfo) -> None:
+    client.connection_id, client.routing_table = connection_id, partial(routes, client.principal)

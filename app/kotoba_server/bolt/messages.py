@@ -13,6 +13,7 @@ import msgspec
 
 from kotoba_server.bolt.framing import Violation, chunked
 from kotoba_server.bolt.packstream import Structure, pack, structure_head
+from kotoba_server.gateway.transaction_options import NotificationFilter
 
 __all__ = [
     "IGNORED",
@@ -62,6 +63,11 @@ class NotificationOptions(msgspec.Struct, frozen=True):
     notifications_minimum_severity: Literal["OFF", "WARNING", "INFORMATION"] | None = None
     notifications_disabled_categories: list[str] | None = None
     notifications_disabled_classifications: list[str] | None = None
+
+    def filter_over(self, default: NotificationFilter) -> NotificationFilter:
+        if (disabled := self.notifications_disabled_classifications) is None:
+            disabled = self.notifications_disabled_categories
+        return default.overridden(self.notifications_minimum_severity, disabled)
 
 
 class Greeting(NotificationOptions, frozen=True):

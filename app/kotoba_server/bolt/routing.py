@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cluster_core.catalog.databases import DatabaseNotFound
-from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import Principal
+from kotoba_server.gateway.databases import has_graph
 from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.gateway.ports import Database
 
-__all__ = ["database_name", "has_graph", "route_response", "routing_table"]
+__all__ = ["database_name", "route_response", "routing_table"]
 
 ROUTING_TTL_S: Final = 10
 """Drivers refresh the routing table after this time, and so discover new or restarted servers."""
@@ -34,24 +34,6 @@ _NAME_CHARACTERS_MAX: Final = 64
 def database_name(requested: str | None, principal: Principal) -> str:
     """Return the database that a client has named, or else its home database."""
     return (requested or "")[:_NAME_CHARACTERS_MAX].lower() or principal.home or DATABASE
-
-
-async def has_graph(
-    cluster: Database, principal: Principal, name: str, *, is_required: bool = False
-) -> bool:
-    """Return True if a database exists, and the client has access to it.
-
-    Only such a client learns that it is missing. The statements of any other are refused as
-    forbidden, whether or not it exists.
-    """
-    if name == SYSTEM_DATABASE or not principal.may("access", name):
-        return False
-    try:
-        return name == DATABASE or bool(await cluster.find_database(name))
-    except DatabaseNotFound:
-        if is_required:
-            raise
-        return False
 
 
 async def routing_table(

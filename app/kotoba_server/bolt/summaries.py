@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -11,17 +11,12 @@ from cluster_core.common.release import VERSION
 from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.cypher.notifications import Notification, gql_status_of
 from kotoba_server.bolt.framing import Version
-from kotoba_server.bolt.messages import NotificationOptions
 from kotoba_server.gateway.neo4j.results import plan_arguments
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, PlanStep
 
-__all__ = [
-    "NotificationFilter",
-    "greeting",
-    "summary_of",
-]
+__all__ = ["greeting", "summary_of"]
 
 RECEIVE_TIMEOUT_S: Final = 15
 """A driver abandons a connection that is silent for this long during a request. That leaves a
@@ -92,44 +87,12 @@ def _operator(step: PlanStep, *, is_root: bool = False) -> dict[str, Any]:
     return {**operator, "rows": step.rows, "dbHits": step.scanned or 0, "time": time_ns}
 
 
-# Notifications: a client's filter, and the form of each protocol version.
+# Notifications, in the form of each protocol version.
 
 
 _WITH_STATUSES: Final = Version(5, 6)
 _PRECEDENCE: Final = ("02", "01", "00", "03")
 """GQL's order of status classes: no data, warning, success, information."""
-
-
-class NotificationFilter(NamedTuple):
-    """The notifications that a client wants."""
-
-    minimum_severity: str = "INFORMATION"
-    disabled: frozenset[str] = frozenset()
-
-    def overridden(self, options: NotificationOptions) -> NotificationFilter:
-        """Apply the options of a connection or transaction. Absent ones change nothing."""
-        severity = options.notifications_minimum_severity
-        disabled = options.notifications_disabled_classifications
-        if disabled is None:
-            disabled = options.notifications_disabled_categories
-        if severity is None and disabled is None:
-            return self
-        return NotificationFilter(
-            severity or self.minimum_severity,
-            self.disabled if disabled is None else frozenset(disabled),
-        )
-
-    @property
-    def is_off(self) -> bool:
-        return self.minimum_severity == "OFF"
-
-    def select(self, notifications: Sequence[Notification]) -> list[Notification]:
-        return [
-            notification
-            for notification in notifications
-            if self.minimum_severity in ("INFORMATION", notification.severity)
-            and notification.category not in self.disabled
-        ]
 
 
 def _notification_metadata(

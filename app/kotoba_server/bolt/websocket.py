@@ -23,6 +23,7 @@ from websockets.protocol import SEND_EOF, State
 from websockets.server import ServerProtocol
 
 from kotoba_server.client_settings import TOKEN_BYTES_MAX
+from kotoba_server.gateway.access import attach_caller
 from kotoba_server.gateway.discovery import cors_headers, discovery
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.problems import Forbidden
@@ -167,12 +168,11 @@ class WebSocketTransport:
                 for name in ("host", "origin")
                 for value in request.headers.get_all(name)
             ],
-            "state": {},
         }
         try:
             self._gateway.origins.check(scope)
         except Forbidden as error:
-            self._gateway.access.audit.note_refusal(scope, error)
+            self._gateway.access.audit.note_refusal(attach_caller(scope), error)
             return self._protocol.reject(HTTPStatus.FORBIDDEN, f"{error.detail}\n")
         return self._discovery(request) if is_plain else self._protocol.accept(request)
 

@@ -16,8 +16,7 @@ from starlette.types import Receive, Scope, Send
 from cluster_core.common.release import VERSION
 from cluster_core.common.reports.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
-from kotoba_server.gateway.access import OPEN, ROLES
-from kotoba_server.gateway.access.audit import skip_audit
+from kotoba_server.gateway.access import OPEN, ROLES, caller_of
 from kotoba_server.gateway.access.proxies import public_prefix, root_url
 from kotoba_server.gateway.dashboard import add_dashboard
 from kotoba_server.gateway.databases import document_prefix
@@ -62,7 +61,6 @@ from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
-from kotoba_server.query_log import log_failure
 
 __all__ = ["build_api"]
 
@@ -182,7 +180,7 @@ def build_api() -> FastAPI:
 
 
 async def _root(request: Request) -> Response:
-    if request.scope["state"]["need"] is OPEN:
+    if caller_of(request.scope).need is OPEN:
         response = to_fastapi(json_response(_discovery(request)))
         response.headers.update(cors_headers(request.headers.get("origin")))
         return response
@@ -219,8 +217,8 @@ class _NoResponse(Response):
 
 async def _send_nothing(request: Request, exception: Exception) -> Response:
     if isinstance(exception, BodyIncomplete):
-        skip_audit(request.scope)
-    log_failure(request.scope, exception)
+        caller_of(request.scope).awaits_audit = False  # it has certainly had no effect
+    caller_of(request.scope).log_failure(exception)
     return _NoResponse()
 
 

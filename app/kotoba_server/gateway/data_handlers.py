@@ -6,16 +6,14 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 
 from __future__ import annotations
 
-from contextlib import ExitStack, closing
-from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.reports.activity import database_of_transaction
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
@@ -24,7 +22,7 @@ from cluster_core.graph.evaluation.keyed_operations import FindingOperation, Mer
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, client_of, database_of, identity_of
+from kotoba_server.gateway.access import Access, caller_of
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -33,6 +31,7 @@ from kotoba_server.gateway.entity_reads import (
     reject_standby,
     timeout_of,
 )
+from kotoba_server.gateway.executor import NEO4J_HTTP, V1, CypherExecutor
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.parsing.batch import (
     Batch,
@@ -88,12 +87,10 @@ from kotoba_server.gateway.schemas.operations import (
 )
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
+from kotoba_server.gateway.transaction_options import TransactionOptions
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
-    from cluster_core.cypher.values import Datum
-
-if TYPE_CHECKING:
     from kotoba_server.gateway.schemas.search import SearchRequest
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
@@ -120,7 +117,7 @@ class DataHandlers:
         self._bodies = bodies
         self.memory: Final = database.memory
         self._limits = database.config.limits
-        self.transactions: Final = OpenTransactions(database, access)
+        self.transactions: Final = OpenTransactions(database)
         self.is_draining = False
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
@@ -141,12 +138,14 @@ class DataHandlers:
         if forward is None:
             # Clients drop Authorization when they follow a redirect to another server, and a
             # browser (which sends Origin) may not follow it at all.
-            forward = self._forward_default or bool(identity_of(scope).id) or b"origin" in headers
+            forward = (
+                self._forward_default or bool(caller_of(scope).identity.id) or b"origin" in headers
+            )
         result = await served_by(scope, self._database).execute_operation(
             operation,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
-            principal=self.access.principal(scope, idempotency_key),
+            principal=self.access.principal(caller_of(scope), idempotency_key),
             nonce=_nonce_of(parameters, operation),
             forward=forward,
             timeout_ms=timeout_of(parameters.timeout_ms, self._limits),
@@ -176,7 +175,7 @@ class DataHandlers:
             batch.operations,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
-            principal=self.access.principal(scope, idempotency_key),
+            principal=self.access.principal(caller_of(scope), idempotency_key),
             timeout_ms=timeout_ms,
         )
         await give_way()
@@ -215,7 +214,7 @@ class DataHandlers:
         result = await served_by(scope, self._database).execute_transaction(
             await read_transaction(body, self._limits, self._operation_bytes_max, time_slice),
             idempotency_key=idempotency_key,
-            principal=self.access.principal(scope, idempotency_key),
+            principal=self.access.principal(caller_of(scope), idempotency_key),
             timeout_ms=timeout_ms,
         )
         return await transaction_response(result, session, time_slice)
@@ -239,12 +238,15 @@ class DataHandlers:
         )
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
-        with ExitStack() as held:
-            allocation = held.enter_context(closing(Allocation(self._bodies.parameter_memory)))
+        allocation, response = Allocation(self._bodies.parameter_memory), None
+        try:
             response = await self._cypher(scope, receive, allocation)
-            if isinstance(response, StreamedResponse):
-                response.held = held.pop_all()
             return response
+        finally:
+            if isinstance(response, StreamedResponse):
+                response.held.callback(allocation.close)
+            else:
+                allocation.close()
 
     async def _cypher(
         self, scope: Scope, receive: Receive, allocation: Allocation
@@ -254,109 +256,47 @@ class DataHandlers:
         request, parameters = await read_cypher_request(self._bodies, scope, receive, allocation)
         accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
         as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
-        if request.transaction is None:
-            if is_new_work_refused:
-                raise Draining
-            streams = as_lines or as_arrow
-            result = await self._auto_commit(scope, receive, request, parameters, streams=streams)
+        executor = self.executor(scope)
+        if request.transaction is not None:
+            with self.transactions.using(request.transaction, executor):
+                _refuse_auto_commit_options(request, headers)
+                statement = await executor.prepare(request.statement, parameters)
+                result = await while_connected(receive, executor.run(statement), executor.interrupt)
+        elif is_new_work_refused:
+            raise Draining
         else:
-            result = await self._in_transaction(scope, receive, request, parameters)
+            times, key = times_of(request, headers, self._limits), idempotency_key_of(headers)
+            await executor.configure(_options_of(request, times, streams=as_lines or as_arrow))
+            statement = await executor.prepare(request.statement, parameters)
+            if statement.program.access == "read":
+                key = None  # clients cannot tell, so they send a key with every statement
+            elif request.session is not None:
+                raise invalid("session", "applies only to read-only statements")
+            result = await while_connected(
+                receive, executor.run(statement, key), executor.interrupt
+            )
+            if is_explicitly_strong(request):
+                _require_primary(result)
         most = self._limits.cypher_response_bytes_max
         if result.rest is not None:
             encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
-            return StreamedResponse(result, time_slice, encoder, partial(self.access.check, scope))
+            return StreamedResponse(result, time_slice, encoder, executor.check_access)
         if as_arrow:
             body = await ArrowEncoder(time_slice, most).encode(result)
             return complete_response(result, ARROW, body)
         return await cypher_response(result, time_slice, most, as_lines=as_lines)
 
-    async def _auto_commit(
-        self,
-        scope: Scope,
-        receive: Receive,
-        request: CypherRequest,
-        parameters: dict[str, Datum],
-        *,
-        streams: bool,
-    ) -> CypherResult:
-        headers = headers_of(scope)
-        times = times_of(request, headers, self._limits)
-        idempotency_key = idempotency_key_of(headers)
-        statement = await served_by(scope, self._database).prepare_cypher(
-            request.statement, parameters, convert=False
-        )
-        if "logged" in scope["state"]:
-            statement = scope["state"]["logged"].watch(statement)
-        kind = statement.required_access
-        only_reads = kind in ("read", "load")
-        if only_reads:  # clients cannot tell, so they send a key with every statement
-            idempotency_key = None
-        elif request.session is not None:
-            raise invalid("session", "applies only to read-only statements")
-        client = client_of(scope)
-        client.wants_notifications = True
-        database = statement.program.requirements.database_in(database_of(scope))
-        with self.access.authorizing_statement(scope, statement, database):
-            running = served_by(scope, self._database).execute_cypher(
-                statement,
-                consistency=request.consistency,
-                as_of=times.as_of,
-                session=times.session,
-                max_staleness_ms=request.max_staleness_ms,
-                idempotency_key=idempotency_key,
-                principal=self.access.principal(scope, idempotency_key),
-                timeout_ms=times.timeout_ms,
-                stream=streams,
-                client=client,
-            )
-            result = await while_connected(receive, running, None if only_reads else client.leave)
-        if is_explicitly_strong(request):
-            try:
-                reject_standby(result.consistency)
-            except ReadOnly:
-                if result.rest is not None:
-                    result.rest.close()
-                raise
-        return result
+    def executor(self, scope: Scope) -> CypherExecutor:
+        """Create the executor of a request."""
+        dialect = NEO4J_HTTP if "is_neo4j" in scope else V1
+        return CypherExecutor(self._database, self.access, dialect, caller_of(scope))
 
-    def begin(
-        self, scope: Scope, timeout_ms: int | None, metadata: dict[str, Any] | None, **options: Any
-    ) -> str:
-        """Begin an explicit transaction, and return its id. ``options`` are the database's."""
+    def begin(self, executor: CypherExecutor) -> str:
+        """Begin an explicit transaction, and return its id."""
         if self.is_draining:
             raise Draining
-        client = client_of(scope)
-        client.metadata = metadata
-        if self.access.query_log is not None:
-            self.access.query_log.watch_transaction(scope, client)
-        with self.access.audit.noting_refusals(scope):
-            return self.transactions.begin(
-                served_by(scope, self._database), client, timeout_ms, **options
-            )
-
-    async def _in_transaction(
-        self, scope: Scope, receive: Receive, request: CypherRequest, parameters: dict[str, Datum]
-    ) -> CypherResult:
-        assert request.transaction is not None
-        with self.transactions.using(request.transaction, scope) as transaction:
-            for name in ("as_of", "session", "max_staleness_ms", "timeout_ms"):
-                if getattr(request, name) is not None:
-                    raise invalid(name, "does not apply inside a transaction")
-            if idempotency_key_of(headers_of(scope)) is not None:
-                raise invalid("header.idempotency-key", "does not apply inside a transaction")
-            statement = await served_by(scope, self._database).prepare_cypher(
-                request.statement, parameters, convert=False
-            )
-            if "logged" in scope["state"]:
-                statement = scope["state"]["logged"].watch(statement)
-            kind = statement.required_access
-            needs = statement.program.requirements
-            database = needs.database_in(database_of(scope))
-            with self.access.authorizing_statement(scope, statement, database):
-                needs.require_transaction_on(database_of_transaction(transaction.id), database)
-                running = transaction.run(statement)
-                # A schema command commits at once, so it must not be cancelled.
-                return await (running if kind == "schema" else while_connected(receive, running))
+        with self.access.audit.noting_refusals(executor.caller):
+            return self.transactions.begin(executor)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]
@@ -390,6 +330,34 @@ def times_of(
         session,
         timeout_of(request.timeout_ms, limits, setting),
     )
+
+
+def _options_of(request: CypherRequest, times: Times, *, streams: bool) -> TransactionOptions:
+    return TransactionOptions(
+        consistency=request.consistency,
+        as_of=times.as_of,
+        session=times.session,
+        max_staleness_ms=request.max_staleness_ms,
+        timeout_ms=times.timeout_ms,
+        streams=streams,
+    )
+
+
+def _refuse_auto_commit_options(request: CypherRequest, headers: Headers) -> None:
+    for name in ("as_of", "session", "max_staleness_ms", "timeout_ms"):
+        if getattr(request, name) is not None:
+            raise invalid(name, "does not apply inside a transaction")
+    if idempotency_key_of(headers) is not None:
+        raise invalid("header.idempotency-key", "does not apply inside a transaction")
+
+
+def _require_primary(result: CypherResult) -> None:
+    try:
+        reject_standby(result.consistency)
+    except ReadOnly:
+        if result.rest is not None:
+            result.rest.close()
+        raise
 
 
 def _write_parameters(query_string: bytes) -> WriteParameters:

@@ -21,11 +21,15 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from cluster_core.catalog.database_table import NAME_PATTERN
+from cluster_core.catalog.databases import DatabaseNotFound
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.security.principals import Principal
 from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, path_of
 from kotoba_server.gateway.ports import Database, Graph
 
 __all__ = [
     "document_prefix",
+    "has_graph",
     "has_prefix_form",
     "served_by",
     "with_neo4j_database",
@@ -95,6 +99,24 @@ def served_by(scope: Scope, cluster: Database) -> Graph:
     """Return the database that a request addresses."""
     served: Graph = scope.get("served", cluster)
     return served
+
+
+async def has_graph(
+    cluster: Database, principal: Principal, name: str, *, is_required: bool = False
+) -> bool:
+    """Return True if a database exists, and the client has access to it.
+
+    Only such a client learns that it is missing. The statements of any other are refused as
+    forbidden, whether or not it exists.
+    """
+    if name == SYSTEM_DATABASE or not principal.may("access", name):
+        return False
+    try:
+        return name == DATABASE or bool(await cluster.find_database(name))
+    except DatabaseNotFound:
+        if is_required:
+            raise
+        return False
 
 
 def document_prefix(document: dict[str, Any], not_found: dict[str, Any]) -> None:

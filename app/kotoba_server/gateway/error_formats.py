@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from starlette.types import Scope
 
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.neo4j.errors import error_json, errors_response
-from kotoba_server.gateway.problems import (
-    HttpResponse,
-    error_response,
-    presentable,
-)
-from kotoba_server.query_log import log_failure
+from kotoba_server.gateway.problems import HttpResponse, presentable
+from kotoba_server.gateway.rendering.errors import error_response
 
 __all__ = ["response_for"]
 
@@ -19,5 +16,5 @@ def response_for(exception: Exception, scope: Scope) -> HttpResponse:
     if "is_neo4j" not in scope:
         return error_response(exception, scope)
     error = presentable(exception, doing=f"answering {scope['path']!r}")
-    log_failure(scope, error)
+    caller_of(scope).log_failure(error)
     return errors_response(error, scope, {"errors": [error_json(error)]}, error.status)

@@ -19,7 +19,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from cluster_core.common.reports.tracing import TRACER, is_traced
 from cluster_core.common.resources.memory import SMALL_BYTES
-from kotoba_server.gateway.access import Access
+from kotoba_server.gateway.access import Access, caller_of
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.paths import (
@@ -30,16 +30,11 @@ from kotoba_server.gateway.paths import (
     QUERY_PATH,
     TRANSACTIONS_PATH,
 )
-from kotoba_server.gateway.problems import (
-    ClientGone,
-    HttpResponse,
-    error_response,
-    shutdown_response,
-)
+from kotoba_server.gateway.problems import ClientGone, HttpResponse
 from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
+from kotoba_server.gateway.rendering.errors import error_response, shutdown_response
 from kotoba_server.gateway.rendering.large_bodies import send_sliced
 from kotoba_server.gateway.status_handlers import StatusHandlers
-from kotoba_server.query_log import log_failure
 
 __all__ = ["FastPath"]
 
@@ -89,7 +84,7 @@ class FastPath:
             try:
                 response = await respond(scope, receive)
             except ClientGone as gone:
-                log_failure(scope, gone)
+                caller_of(scope).log_failure(gone)
                 return
             except asyncio.CancelledError:
                 response = shutdown_response(scope)
@@ -105,14 +100,14 @@ class FastPath:
                 await send({"type": "http.response.body", "body": body})
             else:
                 await send_sliced(send, body, self._memory)
-            self._access.charge_bytes(scope, len(body))
+            self._access.charge_bytes(caller_of(scope), len(body))
             observe(route, method, status, perf_counter() - started)
 
         return _with_span(handle, route, method) if is_traced() else handle
 
     async def _send_charged(self, scope: Scope, send: Send, message: Message) -> None:
         await send(message)
-        self._access.charge_bytes(scope, len(message.get("body", b"")))
+        self._access.charge_bytes(caller_of(scope), len(message.get("body", b"")))
 
 
 def _with_span(handler: Handler, route: str, method: str) -> Handler:

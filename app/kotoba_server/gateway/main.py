@@ -24,8 +24,13 @@ from cluster_core.common.scheduling import scheduler
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access import OPEN, Access, database_of, identity_of
-from kotoba_server.gateway.access.authentication import PasswordUnchecked
+from kotoba_server.gateway.access import (
+    OPEN,
+    Access,
+    Caller,
+    attach_caller,
+    caller_of,
+)
 from kotoba_server.gateway.access.origin_checks import (
     ApplicationCors,
     MemberCors,
@@ -44,18 +49,16 @@ from kotoba_server.gateway.fast_path import FastPath, Handler
 from kotoba_server.gateway.lazy_api import LazyApi
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.neo4j.affinity import ForwardedRequests
-from kotoba_server.gateway.parsing.bodies import Bodies, release_body
+from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import (
-    Draining,
-    shutdown_response,
-)
+from kotoba_server.gateway.problems import Draining
+from kotoba_server.gateway.rendering.errors import shutdown_response
 from kotoba_server.gateway.rendering.responses import NO_STORE, to_fastapi
 from kotoba_server.gateway.status_handlers import StatusHandlers
-from kotoba_server.query_log import QueryLog, log_failure
+from kotoba_server.query_log import QueryLog
 from kotoba_server.request_ids import with_id
 
 if TYPE_CHECKING:
@@ -233,39 +236,39 @@ class Gateway:
         """Check origin and access before the body is read."""
         if scope["path"] == "/" and wants_dashboard(scope):
             scope = {**scope, "path": DASHBOARD}
+        caller = attach_caller(scope)
         try:
             self.origins.check(scope)
             if self._api.loaded is None and self._shortcut(scope) is None:
                 await self.load_api()  # Access control needs its routes too.
             if self._handlers.is_draining and not scope["path"].startswith(_SERVED_WHILE_DRAINING):
                 raise Draining
-            need = OPEN if scope["path"] == "/" and self._is_anonymous(scope) else None
-            try:
-                self.access.admit(scope, need)
-            except PasswordUnchecked:
-                await self.access.log_in(scope)
-                self.access.admit(scope)
+            self.access.classify(scope)
+            if scope["path"] == "/" and self._is_anonymous(caller):
+                caller.need = OPEN
+            await self.access.log_in_and_admit(caller)
         except Exception as exception:
-            self.access.audit.note_refusal(scope, exception)
+            self.access.audit.note_refusal(caller, exception)
             status, headers, body = response_for(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
             self.metrics.observe("refused", scope["method"], status, 0.0)
             return
-        if scope["state"]["need"] is OPEN and (yields := scope.get("yields")):
+        if caller.need is OPEN and (yields := scope.get("yields")):
             yields()
         await self._admitted(scope, receive, send)
 
-    def _is_anonymous(self, scope: Scope) -> bool:
+    def _is_anonymous(self, caller: Caller) -> bool:
         """Return True if a request has no credentials, and the cluster is not open."""
-        if b"authorization" in dict(scope["headers"]):
+        if b"authorization" in dict(caller.headers):
             return False
-        return self.sign_on is not None or self.access.lacks_key(scope)
+        return self.sign_on is not None or self.access.authenticator.lacks_key(caller)
 
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
-        send = self.access.audit.audited(scope, send)
+        caller = caller_of(scope)
+        send = self.access.audit.audited(caller, send)
         serve = self._serve_named if "served" in scope else self._serve
-        OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).tenant)))
+        OWNER.set(Owner(Tenant(caller.database, caller.identity.tenant)))
         self._in_flight += 1
         try:
             with scheduler.Request():
@@ -274,20 +277,22 @@ class Gateway:
                 else:
                     await serve(scope, receive, send)
         except BaseException as error:
-            log_failure(scope, error)
+            caller.log_failure(error)
             raise
         finally:
             self._in_flight -= 1
-            self.access.audit.note_end(scope)
-            self.access.leave(scope)
-            release_body(scope)
+            self.access.audit.note_end(caller)
+            self.access.leave(caller)
+            if caller.body_memory is not None:
+                caller.body_memory.release()
+            caller.headers, caller.credentials = (), None  # an open transaction keeps its caller
 
     async def _serve_named(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait until this server knows the database, which another may just have created.
 
         A Cypher statement is authorized and looked up later, and a restore may create its database.
         """
-        if scope["state"]["need"] is not SIGNED_IN and not scope["path"].endswith("/v1/restore"):
+        if caller_of(scope).need is not SIGNED_IN and not scope["path"].endswith("/v1/restore"):
             try:
                 await self.database.find_database(scope["database"])
             except KotobaError as error:
@@ -322,7 +327,7 @@ class Gateway:
                 status = message["status"]
                 message = _with_no_store(message)
             await send(message)
-            self.access.charge_bytes(scope, len(message.get("body", b"")))
+            self.access.charge_bytes(caller_of(scope), len(message.get("body", b"")))
 
         try:
             await self.api(scope, receive, send_and_note)

@@ -16,7 +16,7 @@ from starlette.types import ASGIApp
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.point_reads import Stored
 from cluster_core.graph.model.cid import parse_cid
-from kotoba_server.gateway.access import READ, Access
+from kotoba_server.gateway.access import READ, Access, attach_caller, caller_of
 from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.access.proxies import ReverseProxy
 from kotoba_server.gateway.metrics import Metrics
@@ -81,7 +81,11 @@ class PointReadHandler:
                 return False
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
             self._origins.check(scope)
-            self._access.admit(self._proxy.rewritten(scope) if self._proxy else scope, READ)
+            caller = attach_caller(scope)
+            caller.need, caller.is_data_request = READ, True
+            if self._proxy is not None:
+                caller.address = self._proxy.rewritten(scope).get("client")
+            self._access.admit(caller)
         except Exception:  # the normal path reports and logs the error
             return False
         callback = partial(self._on_read, request, session or 0, started, timeout_ms)
@@ -114,8 +118,8 @@ class PointReadHandler:
             scope["started"] = started
             request.pass_to(self._admitted)
             return
-        self._access.charge_bytes(scope, size)
-        self._access.leave(scope)
+        self._access.charge_bytes(caller_of(scope), size)
+        self._access.leave(caller_of(scope))
         self._metrics.observe(NODE_PATH, "GET", 200, took_s)
 
 
@@ -125,5 +129,5 @@ def _respond(request: PendingRequest, stored: Stored, session: Timestamp) -> int
         _, headers, body = entity_response(stored.entity(), session, "strong")
     except Exception:  # the normal path reports and logs the error
         return None
-    lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
+    lines = [b"HTTP/1.1 200 OK", *map(b": ".join, headers), b"", body]
     return len(body) if request.answer(b"\r\n".join(lines)) else None

@@ -10,12 +10,10 @@ import logging
 from collections.abc import Iterable, Mapping, Sequence
 from secrets import token_hex
 from typing import Any, Final, NamedTuple
-from urllib.parse import quote
 
 import orjson
 from pydantic import ValidationError
 from pydantic_core import from_json
-from starlette.types import Scope
 
 from cluster_core.errors import (
     AlreadyExists,
@@ -51,8 +49,6 @@ from cluster_core.errors import (
     TooLarge,
     Unavailable,
 )
-from kotoba_server.query_log import log_failure
-from kotoba_server.request_ids import REQUEST_ID, request_id_of
 from kotoba_server.settings import NodeSettings, option_of
 
 __all__ = [
@@ -69,7 +65,6 @@ __all__ = [
     "Unauthorized",
     "UnsupportedMediaType",
     "ascii_header",
-    "error_response",
     "invalid",
     "invalid_body",
     "invalid_framework_request",
@@ -78,7 +73,6 @@ __all__ = [
     "presentable",
     "problem_document",
     "problem_response",
-    "shutdown_response",
 ]
 
 _log: Final = logging.getLogger("kotoba.gateway")
@@ -248,55 +242,6 @@ def problem_response(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpR
     if isinstance(error, MethodNotAllowed):
         own.append(ascii_header("Allow", ", ".join(error.extra.get("allow", ()))))
     return HttpResponse(error.status, own, body)
-
-
-def shutdown_response(scope: Mapping[str, Any]) -> HttpResponse:
-    """Render the response to a request that outlasted the shutdown grace period.
-
-    It closes the connection. A read gets 503; a write gets 504 because its outcome is unknown.
-    """
-    error: KotobaError
-    state = scope["state"]
-    if scope["method"] in ("GET", "HEAD") or (
-        state["need"].role == "reader" and not state.get("writes")
-    ):
-        error = Unavailable("This server has stopped. Retry at another server")
-    else:
-        error = OutcomeUnknown(
-            "This server has stopped, and the request may have been executed or may "
-            "still be. Retry at another server, with the same Idempotency-Key for a "
-            "write"
-        )
-    log_failure(scope, error)
-    return problem_response(error, (b"connection", b"close"))
-
-
-def error_response(exception: BaseException, scope: Scope) -> HttpResponse:
-    """Render the response to a request that failed with ``exception``."""
-    request_id = request_id_of(scope)
-    what = f"{scope['method']} {scope['path']!r}, request {request_id.decode()}"
-    error = presentable(exception, doing=f"answering {what}")
-    log_failure(scope, error)
-    named = (REQUEST_ID, request_id)
-    if not isinstance(error, NotLeader):
-        return problem_response(error, named)
-    address = (error.extra.get("leader") or {}).get("address")
-    if not address:
-        return problem_response(NoLeader(error.detail), named)
-    return problem_response(
-        error, named, ascii_header("Location", _location(error, address, scope))
-    )
-
-
-def _location(error: NotLeader, address: str, scope: Mapping[str, Any]) -> str:
-    """Return the request's URL at the leader. A create carries its nonce, to keep its CID."""
-    query = scope["query_string"].decode("latin-1")
-    nonce = error.extra.get("nonce")
-    if nonce and "nonce=" not in query:
-        query = f"{query}&nonce={nonce}" if query else f"nonce={nonce}"
-    path = scope.get("given_path") or scope["path"]
-    url = f"{scope.get('scheme', 'http')}://{address}{quote(path)}"
-    return f"{url}?{query}" if query else url
 
 
 def _plain(value: Any) -> Any:

@@ -12,7 +12,7 @@ import msgspec
 from starlette.types import Receive, Scope
 
 from cluster_core.common.reports.status import ReadyStatus
-from kotoba_server.gateway.access import identity_of
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import HttpResponse
@@ -64,7 +64,7 @@ class StatusHandlers:
 
 def as_seen(served: G, scope: Scope) -> G:
     """Return a view of ``served`` that reports only what the request's principal may see."""
-    identity = identity_of(scope)
+    identity = caller_of(scope).identity
     return served if identity.sees_all and not identity.policies else served.seen_by(identity)
 
 

@@ -8,19 +8,9 @@ The log fails closed. While lines cannot be written, no entry can be opened, and
 starts. Work that has started always gets its line.
 """
 
-from kotoba_server.query_log.entries import Entry, QueryLog, log_failure, log_statement
+from kotoba_server.query_log.entries import Entry, QueryLog
 from kotoba_server.query_log.log_file import LogFile, StoreDisk
 from kotoba_server.query_log.rotation import Rotation
 from kotoba_server.query_log.writer import LogStream, LogWriter
 
-__all__ = [
-    "Entry",
-    "LogFile",
-    "LogStream",
-    "LogWriter",
-    "QueryLog",
-    "Rotation",
-    "StoreDisk",
-    "log_failure",
-    "log_statement",
-]
+__all__ = ["Entry", "LogFile", "LogStream", "LogWriter", "QueryLog", "Rotation", "StoreDisk"]

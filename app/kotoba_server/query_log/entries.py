@@ -1,9 +1,9 @@
 """Entries of the query log: each follows one request or statement, and then writes its line.
 
-An entry is opened as soon as the client is known, and is kept in ``scope["state"]["logged"]``. Its
-query is the method and the path, until :func:`log_statement` supplies a text. Once a statement
-runs, its coordinator reports the end, which for a streamed result comes long after the first rows.
-Any earlier error arrives through :func:`log_failure`.
+An entry is opened as soon as the client is known, and is kept by its ``Caller``. Its query is the
+method and the path, until a statement supplies a text. Once a statement runs, its coordinator
+reports the end, which for a streamed result comes long after the first rows. Any earlier error
+arrives through :meth:`Entry.end`.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING, Any, Final
 import orjson
 
 from cluster_core.common.reports.activity import ClientInfo, database_of_transaction
-from cluster_core.common.security.principals import Principal
 from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.errors import KotobaError, Refusing
 from kotoba_server.query_log.masking import masked, masked_unparsed
 from kotoba_server.query_log.writer import LogWriter
+from kotoba_server.request_info import RequestInfo
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Statement
 
-__all__ = ["Entry", "QueryLog", "log_failure", "log_statement"]
+__all__ = ["Entry", "QueryLog"]
 
 _AS_LINE: Final = orjson.OPT_APPEND_NEWLINE
 _NAME_CHARACTERS_MAX: Final = 100
@@ -52,15 +52,14 @@ class QueryLog:
                 f"This server cannot write its query log: {problem}. Retry at another server"
             )
 
-    def open(self, scope: Mapping[str, Any], database: str) -> Entry:
+    def open(self, request: RequestInfo, database: str) -> Entry:
         """Open the entry of an authenticated request. Raises Unavailable."""
         self.require_writable()
-        entry = scope["state"]["logged"] = Entry(self, scope, database)
-        return entry
+        return Entry(self, request, database)
 
-    def watch_transaction(self, scope: Mapping[str, Any], client: ClientInfo) -> None:
+    def watch_transaction(self, request: RequestInfo, client: ClientInfo) -> None:
         """Log the end of the explicit transaction that ``client`` is about to begin."""
-        entry = Entry(self, scope, "")
+        entry = Entry(self, request, "")
         entry.query, entry.metadata = None, client.metadata
         client.on_transaction_end = entry.end_in_transaction
 
@@ -78,15 +77,13 @@ class Entry:
     _event: str | None = None
     """The event of the line that it has written."""
 
-    def __init__(self, log: QueryLog, scope: Mapping[str, Any], database: str) -> None:
+    def __init__(self, log: QueryLog, request: RequestInfo, database: str) -> None:
         self.log: Final = log
         self.database = database
-        path = scope.get("given_path") or scope["path"]
-        self.query: str | None = f"{scope.get('method', 'GET')} {path}"
-        self.caller: Principal = scope["state"]["identity"]
-        self.impersonated: Principal | None = scope["state"].get("impersonated")
-        host, port = scope.get("client") or ("unknown", 0)
-        self._connection = f"{scope['type']} {host}:{port}"
+        self.query: str | None = f"{request.method or 'GET'} {request.path}"
+        self.caller, self.impersonated = request.identity, request.impersonated
+        host, port = request.address or ("unknown", 0)
+        self._connection = f"{request.protocol} {host}:{port}"
         self._began_s = perf_counter()
 
     def watch(self, statement: Statement) -> Statement:
@@ -143,20 +140,3 @@ class Entry:
 def _code_of(error: BaseException) -> str:
     """A message may quote values, so it is never logged."""
     return error.code if isinstance(error, KotobaError) else "interrupted"
-
-
-def log_statement(scope: Mapping[str, Any], text: str) -> None:
-    """Announce the next statement of an HTTP request. Raises Unavailable."""
-    entry: Entry | None = scope["state"].get("logged")
-    if entry is None:
-        return
-    if (previous := entry).is_watching:
-        entry = previous.log.open(scope, scope["database"])
-        entry.transaction_id, entry.metadata = previous.transaction_id, previous.metadata
-    entry.unparsed = text
-
-
-def log_failure(scope: Mapping[str, Any], error: BaseException) -> None:
-    """Log that a request has failed, if it has an entry that is still pending."""
-    if (entry := scope.get("state", {}).get("logged")) is not None:
-        entry.end(error)

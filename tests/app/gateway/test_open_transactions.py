@@ -11,7 +11,8 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.audit import AUDIT_LOG
-from kotoba_server.gateway.access import client_of, digest_of
+from kotoba_server.gateway.access import Caller, digest_of
+from kotoba_server.gateway.executor import V1, CypherExecutor
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.problems import RateLimited
 from tests.app.fake_database import FakeDatabase
@@ -98,12 +99,16 @@ async def test_a_transaction_beyond_the_limit_of_a_key_is_audited(admin, caplog,
 
 def test_requests_do_not_overlap_and_a_key_has_a_limit():
     database = FakeDatabase(LimitConfig(key_reads_max=1))
-    scope = {"type": "http", "state": {"identity": Principal("shop", "1")}}
-    transactions, client = OpenTransactions(database, Mock()), client_of(scope)
-    tx = transactions.begin(database, client, None)
+    caller = Caller("http", None, "POST", PATH)
+    caller.identity = Principal("shop", "1")
+    transactions, executor = (
+        OpenTransactions(database),
+        CypherExecutor(database, Mock(), V1, caller),
+    )
+    tx = transactions.begin(executor)
     with pytest.raises(RateLimited):
-        transactions.begin(database, client, None)
-    with transactions.using(tx, scope), pytest.raises(InvalidRequest):
-        transactions.using(tx, scope).__enter__()
+        transactions.begin(executor)
+    with transactions.using(tx, executor), pytest.raises(InvalidRequest):
+        transactions.using(tx, executor).__enter__()
     with pytest.raises(NotFound):
-        transactions.using("another", scope).__enter__()
+        transactions.using("another", executor).__enter__()

@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 
 from cluster_core.errors import KotobaError
-from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX, mode_of
+from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX, options_of
 from kotoba_server.bolt.messages import Options
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from tests.simulation.harness.chaos import Chaos
@@ -54,10 +54,16 @@ class DriverSession:
     async def _transact(self, node, level, statements, parameters):
         bookmarks = [bookmark_of(self.bookmark)] if self.bookmark else []
         options = Options(bookmarks=bookmarks, tx_metadata={METADATA_KEY: level})
-        mode = mode_of(options, "strong")
+        mode = options_of(options, "strong")
 
         async def work(cluster):
-            transaction = cluster.begin_cypher(**mode._asdict(), timeout_ms=1_000)
+            transaction = cluster.begin_cypher(
+                read_only=mode.read_only,
+                consistency=mode.consistency,
+                session=mode.session,
+                max_staleness_ms=mode.max_staleness_ms,
+                timeout_ms=1_000,
+            )
             results = [await transaction.run(text, parameters) for text in statements]
             assert all(result.rows for result in results), "a read misses an existing node"
             return [result.rows[0][0] for result in results], await transaction.commit()

@@ -1,13 +1,9 @@
 """Access control for HTTP, WebSocket and Bolt: authentication, roles, rate limits and audit."""
 
-from kotoba_server.gateway.access.admission import Access, database_of, note_write, used_by
-from kotoba_server.gateway.access.authentication import (
-    client_of,
-    digest_of,
-    executor_of,
-    identity_of,
-    new_key,
-)
+from kotoba_server.gateway.access.admission import Access
+from kotoba_server.gateway.access.authentication import new_key
+from kotoba_server.gateway.access.caller import Caller, attach_caller, caller_of
+from kotoba_server.gateway.access.credentials import digest_of
 from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES, SIGNED_IN, Need
 
 __all__ = [
@@ -17,13 +13,10 @@ __all__ = [
     "ROUTES",
     "SIGNED_IN",
     "Access",
+    "Caller",
     "Need",
-    "client_of",
-    "database_of",
+    "attach_caller",
+    "caller_of",
     "digest_of",
-    "executor_of",
-    "identity_of",
     "new_key",
-    "note_write",
-    "used_by",
 ]

@@ -7,25 +7,20 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from starlette.types import Message, Scope, Send
+from starlette.types import Message, Send
 
-from cluster_core.common.security.principals import Principal
 from cluster_core.common.security.redaction import redacted
 from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access.authentication import VISITOR, PasswordUnchecked, identity_of
+from kotoba_server.gateway.access.authentication import PasswordUnchecked
+from kotoba_server.gateway.access.caller import Caller
 from kotoba_server.gateway.problems import Forbidden, RateLimited, TokenRefused, Unauthorized
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 
-__all__ = ["Auditor", "skip_audit"]
+__all__ = ["Auditor"]
 
 _LEADING_COMMENTS: Final = re.compile(r"\A(?:\s+|//[^\n]*|/\*.*?\*/)*+", re.DOTALL)
 """Redaction would take the whole command after a comment such as "set password"."""
-
-
-def skip_audit(scope: Scope) -> None:
-    """Leave no line for a request that has certainly had no effect."""
-    scope["state"].pop("awaits_audit", None)
 
 
 class Auditor:
@@ -35,57 +30,54 @@ class Auditor:
         self._log = log
 
     @contextmanager
-    def noting_refusals(self, scope: Scope) -> Iterator[None]:
+    def noting_refusals(self, caller: Caller) -> Iterator[None]:
         """Pass any error raised in the block to :meth:`note_refusal`."""
         try:
             yield
         except KotobaError as error:
-            self.note_refusal(scope, error)
+            self.note_refusal(caller, error)
             raise
 
-    def note_refusal(self, scope: Scope, error: Exception) -> None:
+    def note_refusal(self, caller: Caller, error: Exception) -> None:
         """Record ``error`` if it is a refusal by authentication, role or rate limit."""
         if isinstance(error, PasswordUnchecked):  # its outcome is still to come
             return
         if isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled):
-            identity: Principal = scope.get("state", {}).get("identity", VISITOR)
             reason = error.detail if isinstance(error, TokenRefused) else ""
-            self._log.refused(scope, error.code, identity.id, reason)
+            self._log.refused(caller, error.code, caller.identity.id, reason)
 
-    def audited(self, scope: Scope, send: Send) -> Send:
+    def audited(self, caller: Caller, send: Send) -> Send:
         """Wrap ``send`` to record the response status if the route requires an admin.
 
         Call :meth:`note_end` when the request ends.
         """
-        state = scope["state"]
-        if state["need"].role != "admin":
+        if caller.need.role != "admin":
             return send
-        state["awaits_audit"] = True
+        caller.awaits_audit = True
 
         async def send_and_note(message: Message) -> None:
             if message["type"] == "http.response.start":
-                self.note_end(scope, message["status"])
+                self.note_end(caller, message["status"])
             await send(message)
 
         return send_and_note
 
-    def note_end(self, scope: Scope, status: int = OutcomeUnknown.status) -> None:
+    def note_end(self, caller: Caller, status: int = OutcomeUnknown.status) -> None:
         """Record an audited request once. One that got no response may still have taken effect."""
-        state = scope["state"]
-        if state.pop("awaits_audit", False):
-            names = state.get("audited_name", "")
-            is_poll = scope["path"] == FOLLOWERS_PATH and not names
-            is_change = scope["method"] not in ("GET", "HEAD") and not is_poll
+        if caller.awaits_audit:
+            caller.awaits_audit, names = False, caller.audited_name
+            is_poll = caller.path == FOLLOWERS_PATH and not names
+            is_change = caller.method not in ("GET", "HEAD") and not is_poll
             self._log.administered(
-                scope, status, identity_of(scope), names=names, is_change=is_change
+                caller, status, caller.identity, names=names, is_change=is_change
             )
 
     @contextmanager
     def statement(
-        self, scope: Scope, command: str = "", names: str = "", *, writes: bool
+        self, caller: Caller, command: str = "", names: str = "", *, writes: bool
     ) -> Iterator[None]:
         """Record the outcome of a Cypher statement, and the text of an administration command."""
-        identity = identity_of(scope)
+        identity = caller.identity
         status = OutcomeUnknown.status
         try:
             yield
@@ -98,5 +90,5 @@ class Auditor:
             is_harmless = bool(command) and not identity.is_admin and 400 <= status < 500
             text = redacted(_LEADING_COMMENTS.sub("", command))
             self._log.administered(
-                scope, status, identity, text, names=names, is_change=writes and not is_harmless
+                caller, status, identity, text, names=names, is_change=writes and not is_harmless
             )

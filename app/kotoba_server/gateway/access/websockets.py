@@ -16,11 +16,10 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.errors import KotobaError
 from kotoba_server.client_settings import TOKEN_BYTES_MAX
-from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.access.authentication import basic_authorization
+from kotoba_server.gateway.access import Access, Caller, attach_caller
+from kotoba_server.gateway.access.credentials import Credentials
 from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_response
-from kotoba_server.query_log import log_failure
 
 __all__ = ["close_reason", "serve_socket"]
 
@@ -40,33 +39,35 @@ async def serve_socket(
     connect = await receive()
     can_respond = "websocket.http.response" in scope.get("extensions", {})
     socket = _Socket(connect, receive, send, can_respond=can_respond)
+    caller = attach_caller(scope)
     try:
         origins.check(scope)
-        if access.lacks_key(scope):
-            given = (b"authorization", await socket.first_message())
+        access.classify(scope)
+        if access.authenticator.lacks_key(caller):
+            caller.credentials = await socket.first_message()
             # Unlike a header, a message is never added by the browser, so its origin is harmless.
-            others = (header for header in scope["headers"] if header[0] != b"origin")
-            scope = {**scope, "headers": [*others, given]}
-        with access.subscribing(await access.log_in_and_admit(scope)):
-            if (entry := scope["state"].get("logged")) is not None:
-                entry.end()  # at its start, since it may last for weeks
+            caller.headers = [header for header in caller.headers if header[0] != b"origin"]
+        await access.log_in_and_admit(caller)
+        with access.subscribing(caller.identity):
+            if caller.log_entry is not None:
+                caller.log_entry.end()  # at its start, since it may last for weeks
             if lasts := scope.get("lasts"):
                 lasts()
-            await _while_admitted(app(scope, socket.receive, socket.send), access, scope)
+            await _while_admitted(app(scope, socket.receive, socket.send), access, caller)
     except ClientGone:
         return
     except KotobaError as error:
-        access.audit.note_refusal(scope, error)
-        log_failure(scope, error)
+        access.audit.note_refusal(caller, error)
+        caller.log_failure(error)
         await socket.refuse(error)
 
 
-async def _while_admitted(serving: Any, access: Access, scope: Scope) -> None:
+async def _while_admitted(serving: Any, access: Access, caller: Caller) -> None:
     """Run ``serving``. Cancel it and raise the access error once access is revoked."""
     task = asyncio.ensure_future(serving)
     try:
         while not (await asyncio.wait([task], timeout=LOOK_EVERY_S))[0]:
-            access.check(scope, outlives_token=False)
+            access.check(caller, outlives_token=False)
         task.result()
     finally:
         task.cancel()
@@ -107,8 +108,8 @@ class _Socket:
             self._closed = True
         await self._send(message)
 
-    async def first_message(self) -> bytes:
-        """Return the first message's credentials as an Authorization header, or raise."""
+    async def first_message(self) -> Credentials:
+        """Return the first message's credentials, or raise."""
         await self.send({"type": "websocket.accept"})
         try:
             async with asyncio.timeout(FIRST_MESSAGE_S):
@@ -122,14 +123,14 @@ class _Socket:
         text = message.get("text") or ""
         try:
             document = orjson.loads(text if len(text) <= FIRST_MESSAGE_BYTES_MAX else "")
-            if isinstance(password := document.get("password"), str):
-                return basic_authorization(document["user"], password)
-            key: bytes = document["key"].encode()
+            name, password = document.get("user"), document.get("password")
+            if isinstance(name, str) and isinstance(password, str):
+                return Credentials(name, password)
+            return Credentials(None, document["key"])
         except (ValueError, TypeError, KeyError, AttributeError):
             raise Unauthorized(
                 'The first message must be {"key": "…"} or {"user": "…", "password": "…"}'
             ) from None
-        return b"Bearer " + key
 
     async def refuse(self, error: KotobaError) -> None:
         """Report ``error`` as an HTTP response before the handshake, or as a close code after

@@ -19,7 +19,7 @@ from starlette.types import ASGIApp, Message
 from cluster_core.common.reports.activity import transaction_id
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown
 from cluster_core.server.forwarding import Read, Write
-from kotoba_server.gateway.access import database_of, note_write
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import with_neo4j_database
@@ -29,7 +29,6 @@ from kotoba_server.gateway.paths import path_of
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.rendering.large_bodies import SlicedResponse
 from kotoba_server.gateway.rendering.responses import to_fastapi
-from kotoba_server.query_log import log_failure
 
 __all__ = ["AFFINITY", "ForwardedRequests", "response_of_owner"]
 
@@ -58,7 +57,7 @@ async def response_of_owner(request: Request) -> Response | None:
     scope = request.scope
     cluster: Database = request.app.state.database
     handlers: DataHandlers = request.app.state.handlers
-    transaction = transaction_id(database_of(scope), request.path_params["id"])
+    transaction = transaction_id(caller_of(scope).database, request.path_params["id"])
     if handlers.transactions.holds(transaction) or "entry_url" in scope:
         return None
     owner = await cluster.forwarding.find_owner(transaction, request.headers.get(AFFINITY) or None)
@@ -70,15 +69,15 @@ async def response_of_owner(request: Request) -> Response | None:
 
     headers = [header for header in scope["headers"] if header[0] not in _CHECKED_AT_ENTRY]
     head = _Head(request.method, path_of(scope), headers, scope.get("client"), root_url(scope))
-    note_write(scope)
+    caller_of(scope).may_write = True
     # Only the owner sees lock waits, whose read slots must not keep the holder from committing.
-    handlers.access.leave(scope)
+    handlers.access.leave(caller_of(scope))
     try:
         response_head, body = await cluster.forwarding.forward(owner, _encode(head), read)
     except NoLeader:
         raise
     except KotobaError as cause:
-        log_failure(scope, error := OutcomeUnknown(cause.detail))
+        caller_of(scope).log_failure(error := OutcomeUnknown(cause.detail))
         document = {"errors": [error_json(error, commits=True)]}
         return to_fastapi(errors_response(error, scope, document, error.status))
     status, headers = _decode(response_head, type=tuple[int, list[tuple[bytes, bytes]]])
@@ -100,7 +99,7 @@ class ForwardedRequests:
 
     async def respond(self, head: bytes, read: Read, write: Write) -> tuple[bytes, bytes] | None:
         scope = msgspec.structs.asdict(_decode(head, type=_Head))
-        scope |= {"type": "http", "query_string": b"", "state": {}, "origin_removed": True}
+        scope |= {"type": "http", "query_string": b"", "origin_removed": True}
         sent: Message = {"status": _CLIENT_GONE, "headers": [], "body": b""}
         is_cut_off = False
 

@@ -44,6 +44,8 @@ from cluster_core.errors import (
     Unreachable,
 )
 from cluster_core.graph.indexes.unique import describe_key
+from kotoba_server.gateway.access import caller_of
+from kotoba_server.gateway.executor import Interrupted, WriteInReadMode
 from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import (
     Forbidden,
@@ -54,14 +56,12 @@ from kotoba_server.gateway.problems import (
     problem_document,
     problem_response,
 )
-from kotoba_server.request_ids import REQUEST_ID, request_id_of
+from kotoba_server.request_ids import REQUEST_ID
 
 __all__ = [
     "VIOLATION",
     "BadBookmark",
-    "Interrupted",
     "TransactionNotFound",
-    "WriteInReadMode",
     "code_of",
     "error_json",
     "errors_response",
@@ -79,14 +79,6 @@ class TransactionNotFound(NotFound):
 
 class BadBookmark(InvalidRequest):
     pass
-
-
-class WriteInReadMode(InvalidRequest):
-    """A write statement was sent in read access mode."""
-
-
-class Interrupted(InvalidRequest):
-    """The client reset or closed the connection before the response."""
 
 
 class _Status(NamedTuple):
@@ -201,7 +193,7 @@ def errors_response(
 ) -> HttpResponse:
     """Render ``document`` with the other headers of the problem, such as Retry-After."""
     body, problem = orjson.dumps(document), problem_response(error)
-    headers = dict(problem.headers) | {REQUEST_ID: request_id_of(scope)}
+    headers = dict(problem.headers) | {REQUEST_ID: caller_of(scope).request_id}
     headers |= {b"content-type": media_type, b"content-length": b"%d" % len(body)}
     challenges = [_BASIC] if status == 401 and not _may_be_browser(scope) else []
     return HttpResponse(status, [*headers.items(), *challenges], body)

@@ -13,7 +13,7 @@ from cluster_core.common.resources.memory import Ceiling, MemoryBudget
 from cluster_core.common.scheduling.scheduler import give_way, lose_priority
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
-from kotoba_server.gateway.access import Access
+from kotoba_server.gateway.access import Access, caller_of
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, refuse_very_many_values
 from kotoba_server.gateway.parsing.parameter_memory import (
     UNCLAIMED_BYTES,
@@ -39,7 +39,6 @@ __all__ = [
     "Bodies",
     "model_of",
     "pause_after",
-    "release_body",
     "request_of",
 ]
 
@@ -53,7 +52,6 @@ OPERATIONS_PER_SLICE: Final = 500
 """Parsing this many short operations takes 5 ms."""
 BODY_COPIES: Final = 8
 """A body other than Cypher takes about so many times its size: as sent, decoded and written."""
-_RESERVATION: Final = "body_memory"
 
 
 class Bodies:
@@ -81,7 +79,7 @@ class Bodies:
     ) -> bytes:
         """Read a body of at most ``bytes_max``, and never more than the limit ``setting``.
 
-        Its memory is added to ``allocation``, or else is reserved until :func:`release_body`.
+        Its memory is added to ``allocation``, or else is reserved until the request ends.
 
         While a slow client sends, its key may be revoked or the cluster may get its first key. So
         access is checked again, unless the body arrived together with the headers.
@@ -91,7 +89,7 @@ class Bodies:
             bytes_max, name = limit, setting
         declared = declared_length(headers, bytes_max, name)
         try:
-            receive = self._access.receiving(scope, receive, declared)
+            receive = self._access.receiving(caller_of(scope), receive, declared)
             if allocation is not None:
                 if declared and declared > UNCLAIMED_BYTES:
                     await self._memory.admit("parameters", declared)
@@ -101,14 +99,14 @@ class Bodies:
                 receive = _counted(receive, self._reserving(scope))
             body = await read_body(receive, bytes_max, name)
             if not scope.get("whole"):
-                self._access.check(scope)
+                self._access.check(caller_of(scope))
         except KotobaError as error:
-            self._access.audit.note_refusal(scope, error)
+            self._access.audit.note_refusal(caller_of(scope), error)
             raise
         return body
 
     def _reserving(self, scope: Scope) -> Callable[[int], None]:
-        held = scope["state"][_RESERVATION] = self._memory.reserve("bodies")
+        held = caller_of(scope).body_memory = self._memory.reserve("bodies")
         return lambda size: held.resize(held.size_bytes + BODY_COPIES * size)
 
     async def json(
@@ -152,12 +150,6 @@ def _counted(receive: Receive, count: Callable[[int], None]) -> Receive:
         return message
 
     return receive_and_count
-
-
-def release_body(scope: Scope) -> None:
-    """Return the memory of an answered request's body to the budget."""
-    if (reservation := scope["state"].pop(_RESERVATION, None)) is not None:
-        reservation.release()
 
 
 async def pause_after(body: bytes) -> None:

@@ -12,6 +12,7 @@ from starlette.types import Receive, Scope
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of_json, value_from_json
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.parsing.bodies import (
     PARSED_AT_ONCE_BYTES_MAX,
     Bodies,
@@ -22,7 +23,6 @@ from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
-from kotoba_server.query_log import log_statement
 
 __all__ = ["read_cypher_request"]
 
@@ -46,8 +46,7 @@ async def read_cypher_request(
         from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
         request = _validated(await parse_object(body, time_slice, allocation.add))
-    if "logged" in scope["state"]:
-        log_statement(scope, request.statement)
+    caller_of(scope).log_statement(request.statement)
     parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
     allocation.add(-len(body))
     return request, parameters

@@ -14,6 +14,7 @@ from urllib.parse import parse_qsl
 from pydantic import BaseModel, ValidationError
 
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import TooLarge
@@ -144,25 +145,20 @@ async def while_connected(
     Only reads are safe to cancel. For a write, pass ``stop``, which is called instead. The body
     must have been read.
     """
-    connected = asyncio.timeout(None)
+    if stop is None:
+        connected = CancelScope(ClientGone)
+        with connected:
+            return await while_connected(receive, work, connected.cancel)
     watching: list[asyncio.Task[None]] = []
 
     async def watch() -> None:
         await receive()
-        if stop is None:
-            connected.reschedule(0)
-        else:
-            stop()
+        stop()
 
     loop = asyncio.get_running_loop()
     later = loop.call_later(UNWATCHED_S, lambda: watching.append(spawn(watch())))
     try:
-        async with connected:
-            return await work
-    except TimeoutError:
-        if connected.expired():
-            raise ClientGone from None
-        raise
+        return await work
     finally:
         later.cancel()
         for task in watching:

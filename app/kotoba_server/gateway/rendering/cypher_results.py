@@ -24,7 +24,8 @@ from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.values import value_to_json
 from kotoba_server.gateway.parsing.requests import JSON, NDJSON, while_connected
-from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
+from kotoba_server.gateway.problems import ClientGone, HttpResponse
+from kotoba_server.gateway.rendering.errors import error_response
 from kotoba_server.gateway.rendering.nested_json import (
     check_size,
     json_list,

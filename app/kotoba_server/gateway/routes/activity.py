@@ -8,7 +8,7 @@ import msgspec
 from fastapi import Depends, Path, Request, Response
 
 from cluster_core.errors import NotFound, OutcomeUnknown
-from kotoba_server.gateway.access import client_of
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
 from kotoba_server.gateway.routes.route_classes import new_router
@@ -30,7 +30,7 @@ async def get_running_transactions(request: Request, database: ServedDatabase) -
     """Lists the transactions on all servers, oldest first. An `admin` sees all of them, and other
     roles those of their own API key.
     """
-    running = await database.running_transactions(client=client_of(request.scope))
+    running = await database.running_transactions(client=caller_of(request.scope).client_info())
     return to_fastapi(json_response(msgspec.to_builtins(running)))
 
 
@@ -48,7 +48,7 @@ async def terminate_transaction(
     """Rolls back a transaction on any server. A commit that has begun is not interrupted, and
     committed batches stay. Only an `admin` may terminate the transactions of other API keys.
     """
-    result = await database.terminate_transaction(id, client=client_of(request.scope))
+    result = await database.terminate_transaction(id, client=caller_of(request.scope).client_info())
     if result.outcome == "not_found":
         raise NotFound(result.message)
     if result.outcome == "unknown":

@@ -8,7 +8,6 @@ from typing import Annotated, Final
 from fastapi import Body, Depends, Header, Path, Request, Response
 
 from cluster_core.common.hlc import format_timestamp
-from kotoba_server.gateway.access import note_write
 from kotoba_server.gateway.parsing.requests import ARROW
 from kotoba_server.gateway.paths import CYPHER_PATH
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
@@ -32,7 +31,7 @@ from kotoba_server.gateway.schemas.problems import (
     problems,
 )
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
-from kotoba_server.gateway.transaction_metadata import isolation_in
+from kotoba_server.gateway.transaction_options import TransactionOptions
 
 __all__ = ["router", "transactions_router"]
 
@@ -109,11 +108,10 @@ async def begin_transaction(request: Request, body: BeginRequest) -> Response:
     """Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
     it to roll it back. Its requests must reach this server one at a time, with the same API key.
     """
-    isolation = isolation_in(body.metadata)
-    begun = handlers_of(request).begin(
-        request.scope, body.timeout_ms, body.metadata, isolation=isolation
-    )
-    return to_fastapi(json_response({"id": begun}))
+    executor = (handlers := handlers_of(request)).executor(request.scope)
+    options = TransactionOptions(timeout_ms=body.timeout_ms, metadata=body.metadata, streams=False)
+    await executor.configure(options)
+    return to_fastapi(json_response({"id": handlers.begin(executor)}))
 
 
 @transactions_router.post(
@@ -138,7 +136,7 @@ async def commit_transaction(
     body: CommitRequest,
 ) -> Response:
     """The transaction ends whatever the outcome. After `conflict`, run it again."""
-    with handlers_of(request).transactions.using(id, request.scope) as transaction:
-        note_write(request.scope)
-        timestamp = await transaction.commit()
+    executor = (handlers := handlers_of(request)).executor(request.scope)
+    with handlers.transactions.using(id, executor):
+        timestamp = await executor.commit()
     return to_fastapi(json_response({"timestamp": format_timestamp(timestamp)}))

@@ -8,7 +8,7 @@ from fastapi import Body, Depends, Path, Request, Response
 
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.hlc import rfc3339
-from kotoba_server.gateway.access import identity_of
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.roles import require_seen
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedCluster, no_parameters
@@ -37,7 +37,7 @@ _Name = Annotated[str, Path(examples=["shop"])]
 )
 async def get_databases(request: Request, cluster: ServedCluster) -> Response:
     """Lists those that the caller may access, and all for an administrator."""
-    identity = identity_of(request.scope)
+    identity = caller_of(request.scope).identity
     seen = [_document(info) for info in await cluster.databases() if identity.sees(info.name)]
     return to_fastapi(json_response({"databases": seen}))
 
@@ -53,7 +53,7 @@ async def get_databases(request: Request, cluster: ServedCluster) -> Response:
 async def create_database(
     request: Annotated[schemas.DatabaseRequest, Body()], http: Request, cluster: ServedCluster
 ) -> Response:
-    http.scope["state"]["audited_name"] = request.name
+    caller_of(http.scope).audited_name = request.name
     created = await cluster.create_database(request.name, request.partition_count)
     return to_fastapi(json_response(_document(created), status=201))
 
@@ -65,7 +65,7 @@ async def create_database(
     responses=problems("invalid_request", "not_found", *UNAVAILABLE),
 )
 async def get_database(database: _Name, request: Request, cluster: ServedCluster) -> Response:
-    require_seen(identity_of(request.scope), database.lower())
+    require_seen(caller_of(request.scope).identity, database.lower())
     return to_fastapi(json_response(_document(await cluster.find_database(database))))
 
 

@@ -44,7 +44,6 @@ from kotoba_server.gateway.schemas.neo4j import (
     Neo4jStatements,
 )
 from kotoba_server.gateway.schemas.values import Omissible
-from kotoba_server.query_log import log_failure, log_statement
 
 __all__ = ["router"]
 
@@ -77,9 +76,6 @@ async def _query(
                 exchange.impersonate(query.impersonated_user)
             if step == "run" and not query.statement:
                 raise invalid("statement", "cannot be null or empty")
-            exchange.notifications_filter = (
-                query.notifications_filter or exchange.notifications_filter
-            )
             time_slice = exchange.out.time_slice
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
             if not number:
@@ -88,6 +84,8 @@ async def _query(
                     query.tx_metadata, time_slice, is_typed=has_types, field="txMetadata"
                 )
                 await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
+            if query.notifications_filter:
+                exchange.filter_notifications(query.notifications_filter)
             if step == "begin":
                 number = exchange.begin(is_implicit=query.tx_type == "IMPLICIT")
                 stack.enter_context(exchange.transaction(number))
@@ -95,7 +93,7 @@ async def _query(
                 form = QueryFormat(media_type == TYPED, bool(query.include_counters))
                 await exchange.write(query.statement, parameters, form)
             if step == "commit":
-                await exchange.commit()
+                await exchange.executor.commit()
         if number and step != "commit":
             expires = datetime.fromtimestamp(exchange.expires_at(number), UTC)
             summary["transaction"] = {"id": number, "expires": f"{expires:%Y-%m-%dT%H:%M:%SZ}"}
@@ -105,7 +103,7 @@ async def _query(
         raise
     except Exception as exception:
         error = presentable(exception, doing="answering the Query API")
-        log_failure(request.scope, error)
+        exchange.caller.log_failure(error)
         failure = exchange.error_json(error)
         if isinstance(error, TransactionNotFound):
             failure["code"] = "Neo.ClientError.Request.Invalid"
@@ -128,8 +126,8 @@ async def _read(
         body, has_types = await read_request(
             exchange.bodies, request.scope, request.receive, allocation, model
         )
-        if "logged" in request.scope["state"] and (text := _first_statement(body)):
-            log_statement(request.scope, text)
+        if exchange.caller.log_entry and (text := _first_statement(body)):
+            exchange.caller.log_statement(text)
         return body, has_types
     finally:
         if number := request.path_params.get("id"):
@@ -143,7 +141,9 @@ def _first_statement(body: BaseModel | None) -> str | None:
 
 
 def _kept_status(error: KotobaError, exchange: Exchange) -> int | None:
-    if exchange.commits and isinstance(error, Unreachable):  # a 503 would invite a second commit
+    if exchange.executor.may_have_committed and isinstance(
+        error, Unreachable
+    ):  # a 503 would invite a second commit
         return None
     if isinstance(error, DatabaseNotFound | TransactionNotFound):
         return 404
@@ -170,11 +170,10 @@ async def _statements(
             if not number and (commits or step == "begin"):
                 stack.enter_context(exchange.transaction(number := exchange.begin()))
             for statement in statements:
-                if "logged" in request.scope["state"]:
-                    log_statement(request.scope, statement.statement)
+                exchange.caller.log_statement(statement.statement)
                 await _write(statement, exchange)
             if commits:
-                await exchange.commit()
+                await exchange.executor.commit()
         if number and not commits:
             summary["transaction"] = {
                 "expires": formatdate(exchange.expires_at(number), usegmt=True)
@@ -185,7 +184,7 @@ async def _statements(
         raise
     except Exception as exception:
         refusal = presentable(exception, doing="answering the transactional API")
-        log_failure(request.scope, refusal)
+        exchange.caller.log_failure(refusal)
         summary["errors"] = [failure := exchange.error_json(refusal)]
         if isinstance(refusal, InvalidRequest) and not is_read:
             failure["code"] = "Neo.ClientError.Request.InvalidFormat"

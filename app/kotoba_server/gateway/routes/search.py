@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from fastapi import Body, Request, Response
 
-from kotoba_server.gateway.access import client_of
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.data_handlers import times_of
 from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_standby
 from kotoba_server.gateway.parsing.requests import headers_of, while_connected
@@ -57,7 +57,7 @@ async def search(
         session=times.session,
         max_staleness_ms=body.max_staleness_ms,
         timeout_ms=times.timeout_ms,
-        client=client_of(request.scope),
+        client=caller_of(request.scope).client_info(),
     )
     result = await while_connected(request.receive, pending)
     if is_explicitly_strong(body):

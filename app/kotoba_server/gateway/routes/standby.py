@@ -9,6 +9,7 @@ from fastapi import Body, Depends, Request, Response
 
 from cluster_core.common.reports.status import FollowStatus
 from cluster_core.jobs.standby.protocol import change_in
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.parsing.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
@@ -148,6 +149,6 @@ async def answer_follower(
     parameters_of(request.scope["query_string"], NoParameters)
     message = await bodies.read(request.scope, request.receive, headers, QUESTION_BYTES_MAX)
     media_type_of(headers, (media_type,))
-    request.scope["state"]["audited_name"] = change_in(message)
+    caller_of(request.scope).audited_name = change_in(message)
     reply = await database.answer_follower(message)
     return to_fastapi(HttpResponse(200, [(b"content-type", media_type)], reply))

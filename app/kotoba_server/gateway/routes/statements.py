@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from fastapi import Depends, Query, Request, Response
 
-from kotoba_server.gateway.access import client_of
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
 from kotoba_server.gateway.routes.route_classes import new_router
@@ -34,7 +34,7 @@ async def get_statements(
     """Lists the statements of the database by their total time on all servers, and the indexes
     that they lack. An `admin` sees those of all clients, and other roles only their own.
     """
-    client = client_of(request.scope)
+    client = caller_of(request.scope).client_info()
     report = await database.statement_statistics(limit=parameters.limit, client=client)
     return to_fastapi(json_response(msgspec.to_builtins(report)))
 
@@ -48,5 +48,7 @@ async def get_statements(
 )
 async def reset_statements(request: Request, database: ServedDatabase) -> Response:
     """Forgets the statements of the database that the client may see, on all servers."""
-    unreachable = await database.reset_statement_statistics(client=client_of(request.scope))
+    unreachable = await database.reset_statement_statistics(
+        client=caller_of(request.scope).client_info()
+    )
     return to_fastapi(json_response({"unreachable": unreachable}))

@@ -42,10 +42,6 @@ class Neo4jNotificationsFilter(_Model):
         | None
     ) = None
 
-    def admits(self, severity: str, category: str) -> bool:
-        is_severe = self.minimum_severity_level in (None, "INFORMATION", severity)
-        return is_severe and category not in (self.disabled_categories or ())
-
 
 class Neo4jQuery(_Model):
     """A request of the Query API. In an explicit transaction, the statement may be absent."""

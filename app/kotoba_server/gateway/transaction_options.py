@@ -1,0 +1,77 @@
+"""Transaction options: what a client asks of a transaction, in terms that all protocols share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
+
+from cluster_core.common.types import Consistency, IsolationLevel, Timestamp
+from cluster_core.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.notifications import Notification
+
+__all__ = ["NotificationFilter", "TransactionOptions"]
+
+ISOLATION_KEY: Final = "kotoba.isolation"
+
+
+class NotificationFilter(NamedTuple):
+    """The notifications that a client wants."""
+
+    minimum_severity: str = "INFORMATION"
+    disabled: frozenset[str] = frozenset()
+
+    def overridden(self, severity: str | None, disabled: list[str] | None) -> NotificationFilter:
+        """Apply the options of a connection or transaction. Absent ones change nothing."""
+        if severity is None and disabled is None:
+            return self
+        categories = self.disabled if disabled is None else frozenset(disabled)
+        return NotificationFilter(severity or self.minimum_severity, categories)
+
+    @property
+    def is_on(self) -> bool:
+        return self.minimum_severity != "OFF"
+
+    def select(self, notifications: Sequence[Notification]) -> list[Notification]:
+        return [
+            notification
+            for notification in notifications
+            if self.minimum_severity in ("INFORMATION", notification.severity)
+            and notification.category not in self.disabled
+        ]
+
+
+class TransactionOptions(msgspec.Struct, kw_only=True):
+    """The options of an explicit or auto-commit transaction. None selects the server's default."""
+
+    read_only: bool = False
+    write_advice: str = "use a write transaction"
+    """Ends the error message for a write that :attr:`read_only` refuses."""
+    consistency: Consistency = "strong"
+    as_of: Timestamp | None = None
+    session: Timestamp | None = None
+    """The latest timestamp that the client has seen. Each commit advances it."""
+    max_staleness_ms: int | None = None
+    isolation: IsolationLevel | None = None
+    timeout_ms: int | None = None
+    """As requested. 0 means the longest that the server allows."""
+    metadata: Mapping[str, Any] | None = None
+    notifications: NotificationFilter = NotificationFilter()
+    streams: bool = True
+    """Return a large result in parts, instead of truncating it."""
+    is_implicit: bool = False
+    """The first statement of the explicit transaction may use ``IN TRANSACTIONS``."""
+
+    def apply_metadata(self, metadata: Mapping[str, Any]) -> None:
+        """Take the options for which Neo4j's protocols have no field. Raises InvalidRequest."""
+        if ISOLATION_KEY in metadata:
+            self.isolation = metadata[ISOLATION_KEY]
+            if self.isolation not in ("serializable", "read-committed"):
+                raise _invalid(ISOLATION_KEY, "'serializable' or 'read-committed'")
+
+
+def _invalid(key: str, expected: str) -> InvalidRequest:
+    return InvalidRequest(f"The transaction metadata {key} must be {expected}")
