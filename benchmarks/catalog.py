@@ -127,6 +127,9 @@ SUBJECTS: Final = {
             "benchmarks.operations.online_maintenance",
             "Do requests succeed while a large graph is moved or restored?",
         ),
+        Benchmark(
+            "benchmarks.operations.opening", "What does opening a folder cost, beside Ladybug?"
+        ),
         Benchmark("benchmarks.operations.disk_space", "How much disk space does each table take?"),
         Benchmark(
             "benchmarks.operations.access_cost",
