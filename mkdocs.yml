@@ -46,6 +46,7 @@ nav:
       - use/databases.md
       - use/dashboard.md
       - use/folders.md
+      - use/retrieval.md
       - use/embedding.md
   - Operate:
       - operate/checklist.md

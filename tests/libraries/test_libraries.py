@@ -93,6 +93,7 @@ def run_program(command, url, tmp_path):
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
 
 
 def run_library(package, url, folder):
