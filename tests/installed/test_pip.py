@@ -63,6 +63,10 @@ def test_the_quickstart_installs_a_cluster_with_its_dashboard_and_clients(shell:
     shell.do("python -I -c 'import kotoba_client, kotoba_plugin'")
     shell.do("kill %1 && wait %1")
 
+    shell.do("mkdir ../elsewhere && cd ../elsewhere")
+    shell.do("""python -c 'import kotobadb; kotobadb.open("graph").cypher("CREATE (:Kept)")'""")
+    assert "Kept" in shell.do("kotoba cypher --folder graph 'MATCH (n) RETURN labels(n)'")
+
 
 def test_make_runs_the_demo_and_a_cluster(shell: Shell) -> None:
     (demo,) = session_of(QUICKSTART, under="Run the demo")
