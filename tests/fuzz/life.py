@@ -23,7 +23,7 @@ from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id
 from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.coordinator.derived import sharding
-from cluster_core.coordinator.statements.execution.precaution import LEASE_S
+from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece

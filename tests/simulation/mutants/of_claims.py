@@ -7,7 +7,11 @@ from math import inf
 from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.execution import write_locks, write_sets
+from cluster_core.coordinator.statements.execution import (
+    reservation_policy,
+    write_locks,
+    write_sets,
+)
 from cluster_core.coordinator.statements.execution.claim_builder import Extent
 from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.execution.precision import StatementFilter
@@ -167,7 +171,7 @@ def never_widens(patch):
 
 def reserves_only_at_the_commit(patch):
     """A large statement of an explicit transaction responds without a reservation."""
-    patch.setattr(write_locks, "PRECAUTIONS_MAX", 0)
+    patch.setattr(reservation_policy, "RESERVATIONS_MAX", 0)
 
 
 def lets_matches_pass_after_the_lease(patch):

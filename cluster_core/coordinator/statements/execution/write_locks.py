@@ -21,11 +21,8 @@ Attempt  Holds
 5        The database
 =======  =======================================================================================
 
-A transaction that has responded cannot start again at its commit, unless a replay gives the same
-results. So a statement in it also *reserves* what the transaction has read, before it responds, if
-it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
-Unless the transaction needs that reservation, it soon lapses, and leaves a precision lock
-(``precaution.py``).
+**Reservations.** Before it responds, a statement of an explicit transaction may also *reserve* what
+the transaction has read. ``reservation_policy.py`` decides that.
 
 Under ``yield``, an explicit transaction that was preempted, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
@@ -44,6 +41,7 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution import reservation_policy as policy
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.commit_locks import (
     ReadSets,
@@ -51,8 +49,8 @@ from cluster_core.coordinator.statements.execution.commit_locks import (
     unwritten_locks,
 )
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.precaution import Precaution
-from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX, SCANNED_MAX
+from cluster_core.coordinator.statements.execution.reservation_lease import ReservationLease
+from cluster_core.coordinator.statements.execution.reservation_policy import Coverage, Duration
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new
@@ -74,10 +72,6 @@ _EXTENTS: Final = (Extent.READS, Extent.READS, Extent.LABELS, Extent.DATABASE)
 """The extent of the claim after each failure."""
 ATTEMPTS_MAX: Final = len(_EXTENTS) + 1
 
-PRECAUTIONS_MAX: Final = 16
-"""While so many transactions of a server and database have reservations, no other reserves before
-it has had a conflict. Every write is tested against each reservation."""
-
 HOT_AGE: Final = first_of_ms(250)
 """An entity is *hot* if the version that was read is younger than this."""
 
@@ -96,11 +90,11 @@ class WriteLocks:
     """As in ``ClaimOwner``."""
     has_summarized = False
     """True once a result depends on every match of a search."""
-    _needs_all = False
+    _is_unrefined = False
     """True once a precision lock cannot take the place of the reservation."""
     _claimant: Claimant | None = None
     _builder: ClaimBuilder | None = None
-    _precaution: Precaution | None = None
+    _lease: ReservationLease | None = None
     _floor: Timestamp = 0
     _reported_wait_s = 0.0
     _losses = 0
@@ -139,8 +133,8 @@ class WriteLocks:
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
-        if is_commit and self._precaution is not None:
-            self._precaution.stop()
+        if is_commit and self._lease is not None:
+            self._lease.stop()
 
     def end_statement(self, expires: float) -> float:
         """Return by how much the statement's waits postpone ``expires``, the transaction's timeout.
@@ -158,7 +152,7 @@ class WriteLocks:
 
     def _after_response(self, claimant: Claimant) -> None:
         if claimant.claimed.is_reservation:
-            self._lease().start()
+            self._leased().start()
 
     def with_locks(
         self, read_sets: ReadSets, store: SnapshotStore, item: TransactionItem
@@ -179,9 +173,9 @@ class WriteLocks:
     def release(self) -> None:
         if self._claimant is not None:
             self._claimant.end()
-        if self._precaution is not None:
-            self._precaution.stop()
-        self._claimant = self._builder = self._precaution = None
+        if self._lease is not None:
+            self._lease.stop()
+        self._claimant = self._builder = self._lease = None
 
     # Claiming.
 
@@ -189,7 +183,7 @@ class WriteLocks:
         """Lock the targets of an attempt that no client has seen, if that is called for."""
         changes, reader = store.changes, store.snapshot_reader
         if not changes.locked:
-            if len(changes.touched) > CHANGES_MAX:
+            if len(changes.touched) > policy.CHANGES_MAX:
                 return True
             is_contended = self._claimant is not None or _has_searched(store)
             targets = (element for element in changes.touched.values() if not is_new(element))
@@ -212,61 +206,53 @@ class WriteLocks:
         ``replayed`` returns the statements so far. It is None unless a replay is possible.
         """
         if not self._is_optimistic:
-            is_current = await self._lock_and_reserve(store, deadline, is_contended, replayed)
+            facts = policy.Facts(
+                changed=len(store.changes.touched),
+                locked=len(store.changes.locked),
+                is_large=_is_large(store),
+                has_read_locks=store.changes.has_read_locks,
+                is_contended=is_contended,
+                has_run_again=self.failures > 0,
+                can_replay=replayed is not None,
+                has_summarized=self.has_summarized,
+                has_reserved=self._activity.number in self._context.claimants.reserving,
+                has_lapsed=self._has_lapsed,
+                reservations=len(self._context.claimants.reserving),
+            )
+            store.changes.has_read_locks = False
+            is_current = await self._lock_and_reserve(store, deadline, facts, replayed)
             if not self._is_optimistic:
                 return is_current
             self._builder = None
         return self.failures > 0 or await self._are_targets_current(store, deadline)
 
     async def _lock_and_reserve(
-        self, store: SnapshotStore, deadline: float, is_contended: bool, replayed: Replayed | None
+        self, store: SnapshotStore, deadline: float, facts: policy.Facts, replayed: Replayed | None
     ) -> bool:
-        changes, builder = store.changes, self._builder_of(store)
-        reserving, has_changes = self._context.claimants.reserving, bool(changes.touched)
-        has_reserved = self._activity.number in reserving
-        may_reserve = has_changes and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
-        is_demanded = changes.has_read_locks or (has_changes and is_contended)
-        must_reserve = is_demanded or (self.failures > 0 and has_reserved)
-        needs_all = (
-            is_demanded
-            or len(changes.touched) + len(changes.locked) > CHANGES_MAX
-            or (has_changes and replayed is None)
-        )
-        is_needed = needs_all or (has_changes and self.has_summarized)
-        self._needs_all |= needs_all
-        is_worthwhile = is_needed or not self._has_lapsed
-        reserves = must_reserve or (may_reserve and is_worthwhile and _is_large(store))
-        changes.has_read_locks = False
-        claim = await builder.build(
-            Extent.READS if reserves else Extent.LOCKS, is_early_reservation=not must_reserve
-        )
-        missed = builder.missed_searches(claim) if may_reserve and claim.images else []
-        merged = missed and [search for search in missed if _is_like_merge(search, store)]
-        if missed and is_worthwhile and not reserves:
-            claim.add(await builder.build(Extent.READS))
-        elif merged and not reserves:
-            claim.add(Claim(predicates=merged, usage=store.node_usage))
-        if has_lease := self._has_claims and (has_reserved or claim.is_reservation):
-            self._lease().is_needed |= is_needed
-        if replayed is None or self._needs_all:
+        coverage, duration = policy.decide(facts)
+        self._is_unrefined |= duration is Duration.UNREFINED
+        claim, merged, needs_precision = await _covering(self._builder_of(store), coverage)
+        if replayed is None or self._is_unrefined:
             claim.precision = self._unrefined_lock()
-        elif self._has_claims and (reserves or missed or (may_reserve and _is_wide(store))):
-            lock = self._lease().precision_lock(store, replayed, merged)
+        elif self._has_claims and needs_precision:
+            lock = self._leased().precision_lock(store, replayed, merged)
             claim.precision = lock or self._unrefined_lock()
-        elif self._precaution is not None:
-            claim.precision = self._precaution.extended_lock(replayed)
-        if not has_lease:
+        elif self._lease is not None:
+            claim.precision = self._lease.extended_lock(replayed)
+        if not (self._has_claims and (facts.has_reserved or claim.is_reservation)):
             return await self._claim(store, claim, deadline)
-        lease = self._lease()
+        lease = self._leased()
         lease.keep(merged, claim.reads)
-        is_first_request = not (has_reserved or must_reserve or merged)
-        if is_first_request or is_needed:
-            lease.start()
+        if duration is not Duration.LEASE:
+            lease.is_needed = True
+            lease.stop()
+        if facts.has_reserved or coverage is Coverage.REQUIRED or merged:
+            return await self._claim(store, claim, deadline)
+        lease.start()  # bounds the wait for a reservation that the transaction can do without
         try:
             return await self._claim(store, claim, deadline)
         finally:
-            if is_first_request:
-                lease.stop()
+            lease.stop()
 
     async def _are_targets_current(self, store: SnapshotStore, deadline: float) -> bool:
         """Ask the leaders without locking. Only the commit can tell more than they do."""
@@ -280,7 +266,7 @@ class WriteLocks:
 
     async def after_read(self, statements: Replayed, deadline: float) -> None:
         """Add a statement that only reads to the precision lock, if the transaction has one."""
-        if self._precaution is not None and (lock := self._precaution.extended_lock(statements)):
+        if self._lease is not None and (lock := self._lease.extended_lock(statements)):
             await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
@@ -288,7 +274,7 @@ class WriteLocks:
         if self._is_optimistic or not (_has_searched(store) and self._has_claims):
             return True
         claimant = self._begin()
-        self._lease().is_needed = self._needs_all = True
+        self._leased().is_needed = self._is_unrefined = True
         claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
         claim.precision = self._unrefined_lock()
         acquisition = await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
@@ -304,8 +290,8 @@ class WriteLocks:
         extent = _EXTENTS[min(self.failures, len(_EXTENTS)) - 1]
         if self.failures == 1 and self._do_locks_suffice(store):
             extent = Extent.LOCKS
-        if self._precaution is not None:
-            self._precaution.stop()
+        if self._lease is not None:
+            self._lease.stop()
         if self._claimant is not None and self.failures > 1:
             self._claimant.resend_all()
         claim = await self._build(store, extent)
@@ -352,7 +338,7 @@ class WriteLocks:
 
     @property
     def _has_lapsed(self) -> bool:
-        return self._precaution is not None and self._precaution.has_lapsed
+        return self._lease is not None and self._lease.has_lapsed
 
     def _begin(self) -> Claimant:
         if self._claimant is None:
@@ -362,13 +348,13 @@ class WriteLocks:
             self._activity.claimant, self._losses = self._claimant, 0
         return self._claimant
 
-    def _lease(self) -> Precaution:
-        if self._precaution is None:
-            self._precaution = Precaution(self._begin(), self._context.activity.local.timers)
-        return self._precaution
+    def _leased(self) -> ReservationLease:
+        if self._lease is None:
+            self._lease = ReservationLease(self._begin(), self._context.activity.local.timers)
+        return self._lease
 
     def _unrefined_lock(self) -> PrecisionLock | None:
-        return None if self._precaution is None else self._precaution.unrefined_lock()
+        return None if self._lease is None else self._lease.unrefined_lock()
 
     def _builder_of(self, store: SnapshotStore) -> ClaimBuilder:
         if self._builder is None or self._builder.store is not store:
@@ -404,6 +390,25 @@ class WriteLocks:
         return True
 
 
+async def _covering(
+    builder: ClaimBuilder, coverage: Coverage
+) -> tuple[Claim, list[PredicateRead], bool]:
+    """Return a statement's claim, its searches like ``MERGE``, and whether its reads call for a
+    precision lock."""
+    store, reserves = builder.store, coverage in (Coverage.READS, Coverage.REQUIRED)
+    extent = Extent.READS if reserves else Extent.LOCKS
+    claim = await builder.build(extent, is_early_reservation=coverage is Coverage.READS)
+    if coverage is Coverage.NOTHING:
+        return claim, [], False
+    missed = builder.missed_searches(claim)
+    merged = [search for search in missed if _is_like_merge(search, store)]
+    if missed and coverage is Coverage.READS_IF_MISSED:
+        claim.add(await builder.build(Extent.READS))
+    elif merged and coverage is Coverage.MERGES:
+        claim.add(Claim(predicates=merged, usage=store.node_usage))
+    return claim, merged, reserves or bool(missed) or _is_wide(store)
+
+
 def _has_searched(store: SnapshotStore) -> bool:
     """Concurrent searches often find the same entity, such as the next job of a queue."""
     tracker = store.snapshot_reader.read_tracker
@@ -418,7 +423,7 @@ def _is_like_merge(missed: PredicateRead, store: SnapshotStore) -> bool:
 
 
 def _is_large(store: SnapshotStore) -> bool:
-    return store.scanned > SCANNED_MAX or store.changes.last_count > CHANGES_MAX
+    return policy.is_large(store.scanned, store.changes.last_count)
 
 
 def _is_wide(store: SnapshotStore) -> bool:

@@ -26,7 +26,7 @@ from cluster_core.coordinator.statements.execution.claim_builder import (
     entity_keys,
 )
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
+from cluster_core.coordinator.statements.execution.reservation_policy import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new

@@ -1,9 +1,8 @@
-"""Precautions: how long an explicit transaction keeps what it has reserved.
+"""Reservation leases: how long an explicit transaction keeps what it has reserved.
 
 A reservation lets a transaction commit, but it may cover far more than matters: a search by
-``toLower(u.name)`` reserves every ``:User``. A transaction that has
-changed little, and can be replayed, seldom needs that, unless it has aggregated a search. Its
-reservation is a mere *precaution*, with a lease: it lapses once the transaction has waited
+``toLower(u.name)`` reserves every ``:User``. Unless the transaction needs all that
+(``reservation_policy.py``), its reservation has a lease: it lapses once the transaction has waited
 ``LEASE_S`` for it, or ``LEASE_S`` after the response. A client that commits promptly is thus
 protected, and an idle one delays nobody for long.
 
@@ -33,14 +32,14 @@ from cluster_core.replication.locking.claims import Claim, Keys
 from cluster_core.replication.locking.precision_locks import PrecisionLock
 from cluster_core.txn.claims.claimant import Claimant
 
-__all__ = ["LEASE_S", "Precaution"]
+__all__ = ["LEASE_S", "ReservationLease"]
 
 LEASE_S: Final = 0.5
 KEYS_MAX: Final = 32
 """More listed keys are probably the candidates of a scan, and lapse with it."""
 
 
-class Precaution:
+class ReservationLease:
     """The lease on the reservation of one claimant."""
 
     is_needed = False

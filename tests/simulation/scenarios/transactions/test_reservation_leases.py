@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.precaution import LEASE_S
+from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
 from cluster_core.graph.requests.operations import CreateNode
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
@@ -60,7 +60,7 @@ def test_a_read_by_key_stays_reserved():
     play(1, scenario)
 
 
-def test_further_statements_do_not_prolong_a_precaution():
+def test_further_statements_do_not_prolong_a_lease():
     async def scenario(world):
         node, other, _ = await with_users(world)
         holder = Session(node)
