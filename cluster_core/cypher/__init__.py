@@ -11,7 +11,7 @@ A statement passes through five stages::
   pipeline of operators.
 - ``runtime/`` executes the operators on batches of rows, within time and memory limits.
 
-``engine.py`` is the entry point: it drives the stages and caches prepared statements. The engine
+``engine.py`` is the entry point: it caches statements, and ``prepared/`` runs them. The engine
 reads and writes the graph only through the interface in ``store.py``, which
 :mod:`cluster_core.coordinator.statements` implements with snapshots and transactions.
 ``functions/`` and ``procedures/`` hold the built-in functions and procedures.

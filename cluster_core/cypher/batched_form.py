@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.binder.queries import bind_statement
-from cluster_core.cypher.engine import LONG_CHARACTERS
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser.lexer import END, tokens_of
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.prepared.offloading import LONG_CHARACTERS
 
 __all__ = ["batched_form"]
 

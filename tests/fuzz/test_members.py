@@ -20,7 +20,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from cluster_core.errors import KotobaError, RetryError
 from cluster_core.raft.messages import Message
 from cluster_core.replication.messaging.relay import Relay
@@ -148,7 +148,7 @@ async def _hear_mutants(
     with pytest.MonkeyPatch.context() as patch:
         # Members are trusted about membership and addresses, so here updates are only decoded.
         patch.setattr(MemberDirectory, "_take", lambda self, told: None)
-        patch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+        patch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
         await fuzz(run, cases=280)
 
 

@@ -27,7 +27,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from cluster_core.search.workers import SearchRuntime
 from tests.garbage import collect_rarely
 from tests.simulation.harness.clock import SimClock
@@ -137,7 +137,9 @@ def main(arguments: list[str]) -> int:
     scenarios = list(scenarios_in(asked.folder, asked.only))
     if not scenarios:
         parser.error(f"there is no such scenario in {asked.folder / 'features'}")
-    no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+    no_thread = patch.object(
+        offloading, "LONG_CHARACTERS", sys.maxsize
+    )  # no threads in virtual time
     with no_thread, MonkeyPatch.context() as small, asyncio.Runner(loop_factory=SimLoop) as runner:
         if asked.cache in ("evicting", "reopened"):
             shrink_files(small)

@@ -128,6 +128,7 @@ class ExecutionContext:
         function_context: FunctionContext,
         governor: ResourceGovernor,
         limits: LimitConfig,
+        prepare: Callable[[str, LimitConfig, str, DynamicOrder], Awaitable[Program]] | None = None,
     ) -> None:
         self.store = store
         self.view: GraphView | None = None
@@ -160,9 +161,7 @@ class ExecutionContext:
         value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
         self.unpaused_max = max(UNPAUSED_MAX, value_work)
         self.matcher = Matcher(limits, has_threads=governor.has_threads)
-        self.prepare: Callable[[str, LimitConfig, str, DynamicOrder], Awaitable[Program]] | None = (
-            None
-        )
+        self.prepare = prepare
         """Prepares the dynamic Cypher of a procedure."""
 
     @cached_property

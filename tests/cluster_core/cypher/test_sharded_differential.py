@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.columns.lifecycle import builder
 from cluster_core.common.config import ClusterConfig
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from cluster_core.cypher.runtime.cached import fragments
 from tests.cluster_core.cypher.logical.random_chains import MIXED, compare_chains
 from tests.cluster_core.cypher.planner.test_reachability import compare_searches
@@ -43,7 +43,7 @@ def patch(seed):
         eager_cache(patience_s=30, for_writes=True),
         pytest.MonkeyPatch.context() as patch,
     ):
-        patch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+        patch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
         yield patch
 
 

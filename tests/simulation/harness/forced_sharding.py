@@ -13,7 +13,7 @@ from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import column_cache, gathers, sharding
 from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import engine_choice
 from cluster_core.cypher.runtime.cached import fragments
 from tests.simulation.harness.world import World
 
@@ -35,7 +35,7 @@ def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
         patch.setattr(local_index, "REPLACE_AFTER_S", 0.5)
         patch.setattr(generation, "GATHER_ROUND_ROWS", 1)
         patch.setattr(gathers, "CACHED_EDGES_MIN", 2)
-        patch.setattr(engine, "SCATTERED_COST_MIN", 0)
+        patch.setattr(engine_choice, "SCATTERED_COST_MIN", 0)
         if small_answers:
             patch.setattr(fragments, "ANSWER_BYTES_MAX", 12)
             patch.setattr(fragments, "_SPLIT_FACTOR", 2)

@@ -21,6 +21,7 @@ from cluster_core.cypher import engine
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.fragments import FragmentRequest, Piece, encode_values
+from cluster_core.cypher.prepared import engine_choice
 from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.runtime.cached import fragments
 from cluster_core.cypher.values import Element, Path
@@ -131,7 +132,7 @@ LOCAL = [
 def sharded(monkeypatch):
     monkeypatch.setattr(sharding, "FORCED", True)
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)  # spreads the nodes
-    monkeypatch.setattr(engine, "SCATTERED_COST_MIN", 0)
+    monkeypatch.setattr(engine_choice, "SCATTERED_COST_MIN", 0)
     monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(cache_access, "TRACKED_COST_MIN", 0)
     monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
@@ -669,7 +670,7 @@ def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
 
 @pytest.mark.full
 def test_only_a_statement_that_may_read_many_rows_is_scattered(monkeypatch):
-    monkeypatch.setattr(engine, "SCATTERED_COST_MIN", 1_000)
+    monkeypatch.setattr(engine_choice, "SCATTERED_COST_MIN", 1_000)
 
     async def is_scattered(world, text):
         return bool(steps((await run(world, f"PROFILE {text}")).plan, "Fragment"))

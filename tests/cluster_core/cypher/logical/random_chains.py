@@ -6,9 +6,9 @@ import math
 from random import Random
 from unittest.mock import patch
 
-from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.logical.rules import RULES
+from cluster_core.cypher.prepared import engine_choice
 from tests.cluster_core.cypher.logical.rule_switch import without_rules
 from tests.cluster_core.cypher.town import rows_of
 
@@ -81,7 +81,7 @@ async def compare_chains(node, random: Random) -> None:
     for _ in range(40):
         statement = random_statement(random)
         try:
-            with without_rules(*RULES), patch.object(engine, "SCATTERED_COST_MIN", math.inf):
+            with without_rules(*RULES), patch.object(engine_choice, "SCATTERED_COST_MIN", math.inf):
                 expected = await rows_of(node, statement)
         except CypherError:
             continue

@@ -16,6 +16,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import statistics
 from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from tests.cluster_core.cypher.town import STORAGES, resample, rows_of
 from tests.simulation.harness.eager_cache import ANY_SAVING
 from tests.simulation.harness.forced_sharding import forced_sharding
@@ -109,6 +110,6 @@ def on_forum(mode, communities, work, servers=1):
         patch.setattr(cache_access, "TRACKED_COST_MIN", 0)
         patch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
         patch.setattr(cache_access, "PATIENCE_S_MIN", 30)
-        patch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+        patch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
         play(0, scenario, nodes=servers, config=config)
     return results[0]

@@ -10,8 +10,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.reads import statistics
 from cluster_core.coordinator.statements.reads.statistics import Sample
-from cluster_core.cypher import engine
 from cluster_core.cypher.planner.staleness import PlanBasis
+from cluster_core.cypher.prepared import variants
 from cluster_core.cypher.store import GraphStatistics
 from cluster_core.scan.plan import Comparison
 from tests.cluster_core.cypher.town import NO_CACHE, plan_of, resample, rows_of
@@ -80,7 +80,7 @@ async def test_a_plan_and_its_variants_are_kept_until_a_resample(server, monkeyp
             assert await rows_of(server, OWNERS, name="Ada", years=list(range(length)))
         return planner.call_count
 
-    monkeypatch.setattr(engine, "plan_statement", planner := Mock(wraps=engine.plan_statement))
+    monkeypatch.setattr(variants, "plan_statement", planner := Mock(wraps=variants.plan_statement))
     await rows_of(server, "CREATE (:Person {name: 'Ada'})-[:OWNS]->(:Car {year: 1})")
     assert await plans_made() == 2
     assert await plans_made() == 0

@@ -15,7 +15,7 @@ from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import restricted_reader, snapshot_reader
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from cluster_core.cypher.procedures import census
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.operators.expand import Connect
@@ -67,7 +67,7 @@ async def test_random_policies_give_the_answers_of_a_pruned_copy(seed, mode, mon
 @pytest.mark.simulation
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_policies_hold_on_sharded_caches(seed, monkeypatch):
-    monkeypatch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+    monkeypatch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
 
     async def scenario(world):
         await settle(world)

@@ -16,6 +16,7 @@ from cluster_core.coordinator.derived.search import memory
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import variants
 from cluster_core.errors import NoLeader, NotFound, Terminated, TooLarge
 from cluster_core.graph.model.events import Change, ClusterEvent
 from cluster_core.replication import router
@@ -213,10 +214,10 @@ def test_subscribers_get_the_changes_and_elections_of_their_own_database():
 
 
 def test_alternating_between_databases_plans_nothing_again(monkeypatch):
-    planned, plan = [], engine.plan_statement
+    planned, plan = [], variants.plan_statement
     monkeypatch.setattr(engine, "_programs", engine._ProgramCache())
     monkeypatch.setattr(
-        engine, "plan_statement", lambda *a, **k: planned.append(1) or plan(*a, **k)
+        variants, "plan_statement", lambda *a, **k: planned.append(1) or plan(*a, **k)
     )
 
     async def scenario(world):

@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.derived import sharding
-from cluster_core.cypher import engine
+from cluster_core.cypher.prepared import offloading
 from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.values import Element
@@ -172,7 +172,7 @@ REFUSED = (
 @pytest.fixture(autouse=True)
 def _sharded(monkeypatch):
     monkeypatch.setattr(jobs, "run_steps", run_at_once)
-    monkeypatch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
+    monkeypatch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
     with forced_sharding(), eager_cache(patience_s=30, for_writes=True):
         yield
 
