@@ -22,7 +22,6 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
 from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
-from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
@@ -37,6 +36,7 @@ from cluster_core.scan.plan import Count
 from cluster_core.server import forwarding, refusals
 from cluster_core.server.ready_servers import _READY
 from tests.simulation.clients.detach import HUB_LIMITS
+from tests.simulation.harness.forced_sharding import set_sharded
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules import restoring
@@ -406,7 +406,7 @@ async def _violate_a_constraint(cluster: KotobaCluster) -> None:
 async def _drop_a_search_index(cluster: KotobaCluster) -> None:
     """A sharded search asks the holders, and the drop asks if any catalog still has the index."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sharding, "FORCED", True)
+        set_sharded(patch)
         await cluster.execute_cypher("CREATE FULLTEXT INDEX words FOR (p:Person) ON EACH [p.name]")
         await cluster.execute_cypher("CALL db.index.fulltext.queryNodes('words', 'ada')")
     await cluster.execute_cypher("DROP INDEX words")

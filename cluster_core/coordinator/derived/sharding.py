@@ -22,8 +22,6 @@ from cluster_core.scan.scatter_gather import together
 
 __all__ = ["CATCH_UP_S", "Sharding"]
 
-FORCED = False
-"""Tests set this to shard a database of any size, even on a server that has every partition."""
 CATCH_UP_S: Final = 2.0
 """A holder refuses a piece or a search if its derived data takes longer to reach the snapshot."""
 ROUND_PAUSE_S: Final = 0.1
@@ -53,11 +51,14 @@ class Sharding:
 
     def held(self) -> frozenset[Partition] | None:
         """Return the partitions to keep derived data for, or None for the whole database."""
-        router = self._router
-        if not (self._oversized or FORCED) or router.cluster_version() < SHARDED_READS:
-            return None
-        own = [it for it in router.partitions if router.node_id in router.nodes_of(group_of(it))]
-        return frozenset(own) if FORCED or len(own) < router.partitions.count else None
+        is_sharded = self._is_needed() and self._router.cluster_version() >= SHARDED_READS
+        return frozenset(filter(self._has_replica, self._router.partitions)) if is_sharded else None
+
+    def _is_needed(self) -> bool:
+        return bool(self._oversized) and not all(map(self._has_replica, self._router.partitions))
+
+    def _has_replica(self, partition: Partition) -> bool:
+        return self._router.node_id in self._router.nodes_of(group_of(partition))
 
     def holders(
         self, partitions: Iterable[Partition], failed: Collection[NodeId] = ()

@@ -17,7 +17,12 @@ from cluster_core.cypher.prepared import engine_choice
 from cluster_core.cypher.runtime.cached import fragments
 from tests.simulation.harness.world import World
 
-__all__ = ["Traffic", "forced_sharding", "traffic_of"]
+__all__ = ["Traffic", "forced_sharding", "set_sharded", "traffic_of"]
+
+
+def set_sharded(patch: pytest.MonkeyPatch, *, is_sharded: bool = True) -> None:
+    """Decide for databases of any size, even on a server that has every partition."""
+    patch.setattr(sharding.Sharding, "_is_needed", lambda _: is_sharded)
 
 
 @contextmanager
@@ -29,7 +34,7 @@ def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
     With ``small_answers``, a few rows split a piece of a fragment, or end a gather's response.
     """
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sharding, "FORCED", True)
+        set_sharded(patch)
         patch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)
         patch.setattr(column_cache, "RESHARD_S", 0.5)
         patch.setattr(local_index, "REPLACE_AFTER_S", 0.5)

@@ -15,7 +15,6 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.statements import CypherResult
@@ -23,6 +22,7 @@ from cluster_core.errors import Conflict
 from cluster_core.txn.detach import EdgeDeletion
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.eager_search import eager_search
+from tests.simulation.harness.forced_sharding import set_sharded
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules import divergence
 from tests.simulation.schedules.steps import (
@@ -223,7 +223,7 @@ async def search_shards_after_a_move(world: World) -> None:
         await cypher(node, "UNWIND range(1, 40) AS x CREATE (:Doc {x: x, text: '0 ' + x % 3})")
         await cypher(node, INDEXES["words"])
         expected = await scores()
-        patch.setattr(sharding, "FORCED", True)
+        set_sharded(patch)
         await asyncio.sleep(local_index.REPLACE_AFTER_S + SAVED_S)
         assert await scores() == expected, "sharding changes the hits or their scores"
         others = [it.name for it in world.nodes if it.name not in table_of(node, 1).nodes]

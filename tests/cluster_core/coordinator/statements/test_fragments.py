@@ -13,7 +13,7 @@ from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.reads import traversal
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.coordinator.derived import gathers, sharding
+from cluster_core.coordinator.derived import gathers
 from cluster_core.coordinator.statements.execution import fragment_server, history, scatter
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
@@ -26,6 +26,7 @@ from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.runtime.cached import fragments
 from cluster_core.cypher.values import Element, Path
 from cluster_core.errors import Conflict, InvalidRequest, OutcomeUnknown, Terminated, TooLarge
+from tests.simulation.harness.forced_sharding import set_sharded
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules.steps import AT_HOME_S, settle
 
@@ -130,7 +131,7 @@ LOCAL = [
 
 @pytest.fixture(autouse=True)
 def sharded(monkeypatch):
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)  # spreads the nodes
     monkeypatch.setattr(engine_choice, "SCATTERED_COST_MIN", 0)
     monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)

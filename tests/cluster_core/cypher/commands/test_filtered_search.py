@@ -6,7 +6,6 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.derived import sharding
 from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import register, unregister
@@ -15,6 +14,7 @@ from cluster_core.errors import Forbidden, InvalidRequest
 from tests.cluster_core.cypher.commands.test_administration import CONFIG, SECRET, user_with
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.forced_sharding import set_sharded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -108,7 +108,7 @@ async def test_relationships_of_several_types_are_filtered(node):
 
 
 async def test_the_holders_of_a_sharded_index_apply_the_filter(node, monkeypatch):
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
     await rows_of(node, f"CREATE VECTOR INDEX parts FOR (n:Doc) ON n.v WITH [n.tenant] {EUCLIDEAN}")
     transaction, database = node.begin_cypher(), node.node.default
     await transaction.run("MATCH (n:Doc) WHERE n.k < 3 SET n.tenant = n.k - 1")

@@ -4,12 +4,12 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.derived import sharding
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, SchemaError
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.search import workers
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.forced_sharding import set_sharded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -244,6 +244,6 @@ async def test_a_sharded_index_gives_the_same_scores_in_worker_threads(node, mon
     await rows_of(node, "UNWIND range(1, 300) AS k CREATE (:Page {k: k, text: 'fox w' + k % 7})")
     held, expected = await scores("whole")
     assert (held, len(expected)) == (None, 300)
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
     monkeypatch.setattr(workers, "INLINE_US_MAX", -1)
     assert await scores("parts") == ({0, 1}, expected)

@@ -13,11 +13,12 @@ from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.derived import column_cache, gathers, sharding
+from cluster_core.coordinator.derived import column_cache, gathers
 from cluster_core.coordinator.derived.gathers import GatherServer
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.errors import NoLeader
+from tests.simulation.harness.forced_sharding import set_sharded
 from tests.simulation.schedules.column_cache import play_cached
 from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle, until_rest
 
@@ -124,7 +125,7 @@ def scanned(view, table, labels=(), partitions=None):
 @pytest.mark.parametrize("budget", [1 << 24, pytest.param(2_000, marks=pytest.mark.full)])
 def test_a_sharded_cache_answers_like_a_whole_one(monkeypatch, budget):
     """The small budget closes dictionaries and evicts columns."""
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
     monkeypatch.setattr(gathers, "RESPONSE_BYTES", 10)
     monkeypatch.setattr(gathers, "_RUN_ROWS", 3)
     monkeypatch.setattr(gathers, "CACHED_EDGES_MIN", 3)
@@ -162,7 +163,7 @@ def test_a_sharded_cache_answers_like_a_whole_one(monkeypatch, budget):
 
 
 def test_scans_and_indexes_can_be_restricted_to_partitions(monkeypatch):
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
 
     async def check(view):
         generation, ids = view.generation, view.vertices.id
@@ -203,7 +204,7 @@ def test_scans_and_indexes_can_be_restricted_to_partitions(monkeypatch):
 
 
 def test_a_gather_asks_other_replicas_and_then_leaves_the_statement_to_the_store(monkeypatch):
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
     serve, refusing = GatherServer.serve, set()
 
     async def refused(self, request):
@@ -291,7 +292,7 @@ def test_a_shortage_ends_when_a_generation_for_other_partitions_takes_over(monke
         cache._budget.report_shortage()
         await cache.build(cache._current.point)  # a compaction keeps the partitions
         assert (metrics.builds, metrics.is_too_large) == (2, True)
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         await world.until(lambda: metrics.sharded, 20, "it is sharded")
         assert not metrics.is_too_large
 

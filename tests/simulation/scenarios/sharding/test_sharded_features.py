@@ -11,7 +11,6 @@ import httpx
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.coordinator.derived import sharding
 from cluster_core.cypher.prepared import offloading
 from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.cypher.runtime import result as result_buffer
@@ -25,7 +24,7 @@ from kotoba_server.bolt.packstream import Structure
 from kotoba_server.gateway.main import create_app
 from tests.app.bolt import wire
 from tests.simulation.harness.eager_cache import eager_cache
-from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
+from tests.simulation.harness.forced_sharding import forced_sharding, set_sharded, traffic_of
 from tests.simulation.harness.loop import run_at_once
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import play
@@ -343,7 +342,7 @@ def test_features_answer_alike_with_and_without_sharding():
     async def scenario(world):
         pair = Pair(world)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(sharding, "FORCED", False)
+            set_sharded(patch, is_sharded=False)
             await load(world)
             await settle(pair.second)
             await insist(pair.second, lambda it: it.follow(pair.to_first.addresses[0]))

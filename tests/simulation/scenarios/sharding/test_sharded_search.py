@@ -19,6 +19,7 @@ from cluster_core.search import vector_space
 from cluster_core.search.text import structure as text_structure
 from cluster_core.search.vector_graph import Graph
 from tests.simulation.clients.search import INDEXES
+from tests.simulation.harness.forced_sharding import set_sharded
 from tests.simulation.runs import run
 from tests.simulation.schedules import search as schedules
 from tests.simulation.schedules.documents import CONFIG, filled, matching
@@ -52,7 +53,7 @@ OWN_WRITES = (
 
 @pytest.fixture
 def forced(monkeypatch):
-    monkeypatch.setattr(sharding, "FORCED", True)
+    set_sharded(monkeypatch)
 
 
 def ranked(rows):
@@ -140,7 +141,7 @@ def test_scores_equal_the_unsharded_ones_for_any_placement(monkeypatch):
         first, second, *_, last = world.nodes
         expected = await answers(first)
         assert len(expected[0]) > 2 * 16, "it takes a second page"
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         await asyncio.sleep(REPLACED_S)
         assert all(map(follows_its_replicas, world.nodes))
         for name in range(len(INDEXES)):
@@ -166,7 +167,7 @@ def test_a_profile_shows_the_holders_hits_and_bytes(monkeypatch):
         await filled(world, names=["near", "words"])
         node = world.nodes[0]
         assert await searched(node, NEAR, k=60, v=[0, 0, 1]) == []
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         await asyncio.sleep(REPLACED_S)
         holders = sorted(node.cluster.node.default.sharding.holders(world.partitions))
         source = f"from {', '.join(holders)}"
@@ -182,7 +183,7 @@ def test_a_query_may_have_a_lone_surrogate(monkeypatch):
     async def scenario(world):
         await filled(world, names=["words"])
         expected = await hits(world.nodes[0], text="w0 \ud800")
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         await asyncio.sleep(REPLACED_S)
         assert follows_its_replicas(world.nodes[0])
         assert await hits(world.nodes[0], text="w0 \ud800") == expected != []
@@ -376,7 +377,7 @@ def test_a_whole_index_gives_way_to_its_replacement_if_both_do_not_fit(monkeypat
         metrics = [node.cluster.node.search_metrics for node in world.nodes]
         whole = metrics[0].size_bytes
         assert [it.held for node in world.nodes for it in contents(node)] == [None] * 6
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         while not all(map(follows_its_replicas, world.nodes)):
             assert await hits(world.nodes[0], NEAR, k=1, v=vectors[5].tolist()) == [[5, 1.0]]
             assert all(it.size_bytes <= 550_000 and not it.too_large for it in metrics)
@@ -445,7 +446,7 @@ def test_an_outdated_build_gives_way_to_the_shard_of_another_index(monkeypatch):
         await filled(world, 120, 1_000, [])
         await cypher(world.nodes[0], INDEXES["near"])
         await world.until(lambda: len(stalled) == 6, 10, "whole indexes are almost built")
-        monkeypatch.setattr(sharding, "FORCED", True)
+        set_sharded(monkeypatch)
         await cypher(world.nodes[0], INDEXES["words"])
         await asyncio.sleep(SAVED_S)
         assert all(contents(node)[1] is not None for node in world.nodes)
