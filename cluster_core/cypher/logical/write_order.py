@@ -4,7 +4,7 @@ Each write clause runs for all rows before the next one starts. Neo4j instead ta
 all clauses, unless a read conflicts with a write; it then separates the two with an ``Eager``
 operator. The results differ only where two clauses write the same property or label, with no such
 barrier between them. Those clauses form a *write group*, and
-:mod:`~cluster_core.cypher.runtime.operators.row_order` resolves their writes, by the positions
+:mod:`~cluster_core.cypher.runtime.operators.write_order` resolves their writes, by the positions
 of their rows (``row_positions.py``).
 
 Neo4j puts the barrier where it expects the fewest rows, and else as late as it can. Here it

@@ -20,8 +20,8 @@ from cluster_core.cypher.planner.optimizer import Move
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
-from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
 
@@ -146,15 +146,15 @@ class PlanBuilder:
     """The rows may reach a write, where the last one wins, so patterns keep their order."""
     tag: int | None = None
     """The :attr:`Subplan.tag`, if an operator has needed it."""
-    row_order: RowOrder | None = None
+    write_order: WriteOrder | None = None
     """The place of the current clause in a write group."""
-    outer_row_orders: tuple[RowOrder, ...] = ()
+    outer_write_orders: tuple[WriteOrder, ...] = ()
     """Those of the clauses that contain this pipeline."""
 
     @property
-    def row_orders(self) -> tuple[RowOrder, ...]:
-        own = self.row_order
-        return self.outer_row_orders if own is None else (*self.outer_row_orders, own)
+    def write_orders(self) -> tuple[WriteOrder, ...]:
+        own = self.write_order
+        return self.outer_write_orders if own is None else (*self.outer_write_orders, own)
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
@@ -162,7 +162,7 @@ class PlanBuilder:
         variables = self.statement.formatter.named(binds)
         kind = cast("type[Stage]", stage.func)
         if issubclass(kind, OrderedStage):
-            stage = partial(stage, order_slot=self.order_slot, row_order=self.row_order)
+            stage = partial(stage, order_slot=self.order_slot, write_order=self.write_order)
         self.statement.has_written |= issubclass(kind, OrderedStage | Delete)
         if issubclass(kind, InterleavingStage) and self.feeds_writes and self.statement.has_order:
             stage = partial(stage, order_tag=self.statement.slot())
@@ -176,7 +176,7 @@ class PlanBuilder:
         builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
         builder.order_slot = self.statement.slot() if batched else None
         builder.gets_batches = self.gets_batches and batched
-        builder.outer_row_orders = self.row_orders
+        builder.outer_write_orders = self.write_orders
         self.inner.append(builder.operators)
         return builder
 

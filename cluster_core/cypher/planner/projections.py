@@ -21,7 +21,7 @@ from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting
 from cluster_core.cypher.runtime.operators.identities import Tie
-from cluster_core.cypher.runtime.operators.row_order import DenseRank
+from cluster_core.cypher.runtime.operators.write_order import DenseRank
 from cluster_core.cypher.values import Kind
 from cluster_core.scan.plan import OrderBy
 

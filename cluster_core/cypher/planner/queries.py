@@ -62,8 +62,8 @@ from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
-from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.operators.scans import Seek
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.uncorrelated import SharedSubplan, SharedValue
 from cluster_core.cypher.store import GraphStatistics
@@ -237,7 +237,7 @@ def _in_turn(
     supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         group = clause.group
-        builder.row_order = group and RowOrder(group.key, group.position.index, group.is_first)
+        builder.write_order = group and WriteOrder(group.key, group.position.index, group.is_first)
         supply = _clause(clause, following, demand, supply, builder)
         builder.rows = min(builder.rows, ROWS_MAX)
     return supply
@@ -392,7 +392,7 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
     independence = builder.statement.dependencies.independence(changes)
     groups = updates.grouped(settings)
-    return updates.Settings(groups, sorted(slots), independence, builder.row_orders)
+    return updates.Settings(groups, sorted(slots), independence, builder.write_orders)
 
 
 def _by_columns(qualifies: bool, builder: PlanBuilder) -> str:

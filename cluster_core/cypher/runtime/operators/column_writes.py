@@ -15,7 +15,7 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.operators.row_order import RowOrder, assignments
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder, assignments
 from cluster_core.cypher.values import Datum, Element, Node
 
 __all__ = ["are_plain", "assign_all", "create_all", "is_worthwhile"]
@@ -64,7 +64,7 @@ async def assign_all(
     rows: Rows,
     subjects: list[Element],
     maps: list[Datum],
-    orders: tuple[RowOrder, ...],
+    orders: tuple[WriteOrder, ...],
     *,
     replaces: bool,
 ) -> bool:

@@ -34,7 +34,7 @@ from cluster_core.cypher.runtime.operators.column_writes import (
     is_worthwhile,
 )
 from cluster_core.cypher.runtime.operators.expand import make_paths
-from cluster_core.cypher.runtime.operators.row_order import RowOrder, assignments
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder, assignments
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,
@@ -202,7 +202,7 @@ class Settings:
     """The slots that the items reference. Their records are loaded for all rows at once."""
     independence: Independence | None = None
     """The condition under which each group may run for all rows before the next one starts."""
-    row_orders: tuple[RowOrder, ...] = ()
+    write_orders: tuple[WriteOrder, ...] = ()
     """For each write group that the items belong to."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
@@ -225,7 +225,7 @@ class Settings:
     def _are_independent(self, rows: Rows) -> bool:
         if self.independence is None:
             return False
-        if self.independence == "always" and not self.row_orders:
+        if self.independence == "always" and not self.write_orders:
             return True
         subjects = {cast("Slot", group[0].change.subject).index for group in self.groups}
         return all(len({id(row[slot]) for row in rows}) == len(rows) for slot in subjects)
@@ -235,7 +235,7 @@ class Settings:
     ) -> bool:
         subjects = list(map(itemgetter(cast("Slot", change.subject).index), rows))
         replaces = isinstance(change, SetProperties) and change.replace
-        return await assign_all(run, rows, subjects, column, self.row_orders, replaces=replaces)
+        return await assign_all(run, rows, subjects, column, self.write_orders, replaces=replaces)
 
     async def load(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for slot in self.slots for row in rows)
@@ -250,7 +250,7 @@ class Settings:
         passing = run.passing_bytes
         for group in groups or self.groups:
             try:
-                await _set(group, run, row, self.row_orders, value)
+                await _set(group, run, row, self.write_orders, value)
             except CypherError as error:
                 raise error.at(group[0].change.subject.start) from None
             run.work += _CHANGE_WORK
@@ -281,7 +281,7 @@ async def _set(
     group: list[Setting],
     run: ExecutionContext,
     row: Row,
-    orders: tuple[RowOrder, ...],
+    orders: tuple[WriteOrder, ...],
     value: Datum,
 ) -> None:
     first = group[0]
@@ -347,7 +347,7 @@ class OrderedStage(BlockingStage):
 
     order_slot: int | None = None
     """In a :class:`~cluster_core.cypher.runtime.pipeline.BatchedSubplan`, its tag."""
-    row_order: RowOrder | None = None
+    write_order: WriteOrder | None = None
 
     def restore_order(self) -> None:
         """Sort the rows by input row, since a scan or an expansion may have interleaved them.
@@ -356,8 +356,8 @@ class OrderedStage(BlockingStage):
         """
         if self.order_slot is not None:
             self.rows.sort(key=itemgetter(self.order_slot))
-        if self.row_order is not None:
-            self.row_order.begin(self.run)
+        if self.write_order is not None:
+            self.write_order.begin(self.run)
 
 
 @dataclass

@@ -25,7 +25,7 @@ from cluster_core.cypher.runtime.vectors import Numbers
 from cluster_core.cypher.values import Element, Node
 from cluster_core.graph.model.values import Value
 
-__all__ = ["DenseRank", "RowOrder", "assignments"]
+__all__ = ["DenseRank", "WriteOrder", "assignments"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
@@ -37,7 +37,7 @@ _History: TypeAlias = list[tuple[list[int], bool]]
 """The writes of one key in row order: each row's indexes, and whether it left the key present."""
 
 
-class RowOrder(NamedTuple):
+class WriteOrder(NamedTuple):
     """The place of a clause in its write group."""
 
     group: int
