@@ -42,6 +42,7 @@
     ├── BackupDamaged             422  a backup file differs from what was written
     ├── CannotListen                   the address is in use or not local (at startup)
     ├── StorageFailed             500  this server's disk failed; final for the process
+    │   ├── FolderInUse                another process has the data folder (at startup)
     │   └── StorageDamaged        504  synced data is lost or altered; also an OutcomeUnknown
     └── InternalError             500  a bug, with an id that is also in the log
 
@@ -62,6 +63,7 @@ __all__ = [
     "ConstraintViolated",
     "CutOff",
     "DependencyFailed",
+    "FolderInUse",
     "Forbidden",
     "HasEdges",
     "HeadersTooLarge",
@@ -455,6 +457,10 @@ class CannotListen(KotobaError):
 
 class StorageFailed(KotobaError):
     title = "Storage failed"
+
+
+class FolderInUse(StorageFailed):
+    """Another process has locked the data folder."""
 
 
 class StorageDamaged(StorageFailed, OutcomeUnknown):

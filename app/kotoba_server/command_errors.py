@@ -10,9 +10,11 @@ __all__ = ["CommandFailed", "Misused", "warn"]
 class CommandFailed(Exception):
     """Ends a command with one line on stderr. Exit code 2 is a usage error, 1 a failure."""
 
-    def __init__(self, message: str, *, exit_code: int = 1) -> None:
+    def __init__(self, message: str, *, exit_code: int = 1, code: str = "") -> None:
         super().__init__(message)
         self.exit_code = exit_code
+        self.code = code
+        """The code of the server's error, if that is the cause."""
 
 
 class Misused(CommandFailed):

@@ -21,6 +21,7 @@ __all__ = [
     "NeedsImplicitTransaction",
     "Phase",
     "ProcedureCallFailed",
+    "ReadOnlyProcedure",
     "SchemaError",
     "SchemaFault",
     "StatementTimedOut",
@@ -125,6 +126,15 @@ class StillConnected(CypherError):
     def __init__(self) -> None:
         message = "a node that still has relationships cannot be deleted: use DETACH DELETE"
         super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", message)
+
+
+class ReadOnlyProcedure(CypherError):
+    """A procedure that only reads was given a statement that does more."""
+
+    def __init__(self, procedure: str) -> None:
+        message = f"a statement in {procedure}() cannot write, or read files"
+        super().__init__("ArgumentError", "InvalidArgumentValue", message)
+        self.procedure = procedure
 
 
 class ProcedureCallFailed(CypherError):

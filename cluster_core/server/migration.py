@@ -63,7 +63,7 @@ from cluster_core.common.versioning.data_format import (
     has_data,
 )
 from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
-from cluster_core.errors import StorageFailed, StorageFull
+from cluster_core.errors import FolderInUse, StorageFailed, StorageFull
 from cluster_core.graph.evaluation.parts import (
     LARGE_DETACH,
     Change,
@@ -198,7 +198,7 @@ def _locked(folder: Path) -> Iterator[None]:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):
-            raise StorageFailed("another process uses the data folder") from None
+            raise FolderInUse("another process uses the data folder") from None
         yield
 
 

@@ -7,7 +7,7 @@ import os
 import weakref
 from contextlib import suppress
 
-from cluster_core.errors import StorageFailed
+from cluster_core.errors import FolderInUse, StorageFailed
 
 __all__ = ["FolderLock"]
 
@@ -28,7 +28,7 @@ class FolderLock:
         self._close = weakref.finalize(self, os.close, descriptor)
         if not (_try_lock(descriptor) and _is_rocksdb_unlocked(folder)):
             self.release()
-            raise StorageFailed("another process uses the data folder", private=os.fspath(folder))
+            raise FolderInUse("another process uses the data folder", private=os.fspath(folder))
 
     def release(self) -> None:
         """Idempotent."""

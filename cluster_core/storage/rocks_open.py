@@ -17,7 +17,7 @@ from typing import Final
 from rocksdict import AccessType, Cache, DBRecoveryMode, Rdict
 
 from cluster_core.common.ports import RAFT
-from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
+from cluster_core.errors import FolderInUse, KotobaError, StorageDamaged, StorageFailed, StorageFull
 from cluster_core.storage.inventory import Inventory, is_sst, is_wal, needs_file
 from cluster_core.storage.log_records import invalidate_foreign_records
 from cluster_core.storage.rocks_errors import damage_of, is_out_of_space
@@ -156,7 +156,7 @@ def _open(
 
 def _open_failure(text: str, folder: str) -> KotobaError:
     if "lock" in text.lower() and "LOCK" in text:
-        return StorageFailed("another process uses the data folder", private=folder)
+        return FolderInUse("another process uses the data folder", private=folder)
     if is_out_of_space(text):
         return StorageFull(
             "no space is left on the disk of this server to open the store", private=folder

@@ -38,6 +38,7 @@ __all__ = [
     "IdempotencyRecord",
     "decode_idempotency_record",
     "encode_idempotency_record",
+    "exceeds_record_quota",
     "forget",
     "idempotency_record_key",
     "owner_of",
@@ -47,6 +48,8 @@ __all__ = [
     "remember_batch",
     "require_record_quota",
 ]
+
+_QUOTA: Final = "dedupe_entries_max"
 
 
 class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -120,10 +123,16 @@ def require_record_quota(replica: Replica, dedupe: bytes) -> None:
     """Raise Overloaded if the principal has used up its share of idempotency records."""
     if owner_of(dedupe) in replica.dedupe_refused:
         raise Overloaded(
-            "this partition stores too many of your Idempotency-Keys (dedupe_entries_max); send "
+            f"this partition stores too many of your Idempotency-Keys ({_QUOTA}); send "
             "more operations per batch, since a batch needs one record, or try again when the "
-            "oldest keys expire, by default an hour after their use"
+            "oldest keys expire, by default an hour after their use",
+            name=_QUOTA,
         )
+
+
+def exceeds_record_quota(error: Overloaded) -> bool:
+    """Servers up to 0.7.0 send the name only in the detail, and look for it there."""
+    return _QUOTA in error.extra.get("name", error.detail)
 
 
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRecord) -> None:

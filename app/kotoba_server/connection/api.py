@@ -22,7 +22,7 @@ from kotoba_client.routing import pause_s
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import database
-from kotoba_server.connection.single_request import failure_line
+from kotoba_server.connection.single_request import command_failure, failure_line
 from kotoba_server.connection.tls_trust import tls_for
 
 __all__ = ["TRANSIENT", "Api", "ApiResponse", "GaveUp", "one_ahead", "together"]
@@ -178,7 +178,7 @@ class Api:
         except (RetryError, Unreachable) as error:
             raise _gave_up(began, failure_line(error)) from None
         except KotobaError as error:
-            raise CommandFailed(failure_line(error)) from None
+            raise command_failure(error) from None
         # An httpx response and its stream refer to each other. That cycle would keep both bodies in
         # memory until the next full garbage collection, which is rare.
         answer.stream = httpx.ByteStream(b"")

@@ -13,7 +13,7 @@ import orjson
 
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
-__all__ = ["BadJson", "read_json"]
+__all__ = ["BadJson", "NotJson", "read_json"]
 
 _INT_CHARACTERS_MAX: Final = len(str(INT_MIN))
 _DEPTH_MAX: Final = 254
@@ -22,6 +22,10 @@ _DEPTH_MAX: Final = 254
 
 class BadJson(ValueError):
     """The text is not JSON, or cannot be represented without loss."""
+
+
+class NotJson(BadJson):
+    """The text has a syntax error."""
 
 
 def read_json(text: str) -> Any:
@@ -36,7 +40,7 @@ def read_json(text: str) -> Any:
         if text.count("[") + text.count("{") > _DEPTH_MAX:
             orjson.dumps(document)  # Python's own limit differs between its versions
     except json.JSONDecodeError as error:
-        raise BadJson(f"no JSON: {error}") from None
+        raise NotJson(f"no JSON: {error}") from None
     except (RecursionError, orjson.JSONEncodeError):
         raise BadJson("lists or objects are nested too deeply") from None
     return document

@@ -18,7 +18,7 @@ from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import addressed, cluster_program, database
 from kotoba_server.connection.tls_trust import tls_for
 
-__all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
+__all__ = ["command_failure", "failure_line", "first_in_reach", "listens_at", "request"]
 
 _PROBE_S: Final = 1.0
 """The client adds another second for the network."""
@@ -100,9 +100,14 @@ def request(
         with Client(url, **credentials(), tls=tls_for(url), timeout_s=0) as node:
             answer = node.ask(asked)
     except KotobaError as error:
-        raise CommandFailed(failure_line(error)) from None
+        raise command_failure(error) from None
     result: dict[str, Any] = orjson.loads(answer.content)
     return result
+
+
+def command_failure(error: KotobaError) -> CommandFailed:
+    code = error.problem.code if isinstance(error, ProblemError) else ""
+    return CommandFailed(failure_line(error), code=code)
 
 
 def failure_line(error: KotobaError) -> str:

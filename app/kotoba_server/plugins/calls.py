@@ -14,7 +14,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from cluster_core.common.scheduling.scheduler import lose_priority
-from cluster_core.cypher.errors import CypherError, ProcedureCallFailed
+from cluster_core.cypher.errors import ProcedureCallFailed, ReadOnlyProcedure
 from cluster_core.cypher.procedures import Invocation, Pages, Procedure, Records
 from cluster_core.cypher.procedures.apoc.dynamic import inside, results
 from cluster_core.cypher.procedures.signatures import built_in
@@ -130,8 +130,9 @@ class _Proxy:
         """Name the option that this procedure lacks, unless a nested procedure was refused."""
         try:
             yield
-        except CypherError as error:
-            if error.detail.endswith(f" {self._name}() cannot write, or read files"):
+        except ReadOnlyProcedure as error:
+            if error.procedure == self._name:
+                error.procedure = ""  # the outer calls of a recursion must not repeat the advice
                 error.detail += ": declare it with @procedure(writes=True)"
             raise
 

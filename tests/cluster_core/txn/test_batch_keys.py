@@ -28,7 +28,7 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.scan.plan import Get
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import owner_of
+from cluster_core.txn.idempotency import exceeds_record_quota, owner_of
 from tests.cluster_core.single_node import count, digests, single_node
 
 PARTITIONS = 4
@@ -180,8 +180,11 @@ async def test_a_full_idempotency_table_blocks_new_batches_but_not_retries(
     for replica in cluster.node.host.replicas.values():
         replica.dedupe_refused = frozenset([owner_of(request_name("", ""))])
     assert await send(cluster, PEOPLE, "people") == first
-    with pytest.raises(Overloaded, match="dedupe_entries_max"):
+    with pytest.raises(Overloaded, match="dedupe_entries_max") as refused:
         await send(cluster, PEOPLE, "more people")
+    assert exceeds_record_quota(Overloaded("in other words", **refused.value.extra))
+    assert exceeds_record_quota(Overloaded(refused.value.detail))  # as 0.7.0 sends it
+    assert not exceeds_record_quota(Overloaded("too many requests"))
     mine = [BatchOperation(one) for one in PEOPLE]
     digests(await cluster.execute_batch(mine, idempotency_key="people", principal="somebody else"))
 

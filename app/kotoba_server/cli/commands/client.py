@@ -21,7 +21,7 @@ from kotoba_server.cli.commands.tables import print_events_line, print_result, p
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import database, program
-from kotoba_server.connection.single_request import failure_line, request
+from kotoba_server.connection.single_request import command_failure, request
 from kotoba_server.connection.tls_trust import tls_for
 
 __all__ = [
@@ -152,7 +152,7 @@ async def _follow(
                 elif not isinstance(event, Resolved) or "Resolved" in chosen:
                     print_events_line(output, document)
     except KotobaError as error:
-        raise CommandFailed(failure_line(error)) from None
+        raise command_failure(error) from None
 
 
 def read_argument(text: str) -> str:
@@ -174,7 +174,7 @@ def _typed_by_hand() -> Iterator[None]:
     try:
         yield
     except CommandFailed as error:
-        if str(error).startswith("invalid_request: "):
+        if error.code == "invalid_request":
             raise Misused(str(error)) from None
         raise
 

@@ -23,7 +23,7 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning.data_format import has_data
 from cluster_core.common.wire import UNREADABLE
-from cluster_core.errors import KotobaError, StorageFailed
+from cluster_core.errors import FolderInUse, KotobaError, StorageFailed
 from cluster_core.jobs.disaster_recovery import (
     FORMAT,
     PartitionPlan,
@@ -126,7 +126,7 @@ async def _store(data_dir: Path) -> AsyncIterator[Engine]:
         async with recoverable_store(data_dir) as engine:
             yield engine
     except StorageFailed as error:
-        runs = "another process" in error.detail
+        runs = isinstance(error, FolderInUse)
         raise CommandFailed(f"{error}{'; stop the server first' if runs else ''}") from None
     finally:
         give_to_owner(data_dir)  # a failed open also creates files

@@ -83,7 +83,7 @@ def _watched(url: str, status: Status) -> Status:
     try:
         return asyncio.run(poll())
     except CommandFailed as error:
-        if not (status["api_keys"] and str(error).startswith("unauthorized")):
+        if not (status["api_keys"] and error.code == "unauthorized"):
             raise
         # The last step restores the API keys and users, which locks out a client without them.
         if credentials():

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kotoba_server.command_errors import Misused
-from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.connection.json_input import BadJson, NotJson, read_json
 
 __all__ = ["is_expression", "parameters_of_expression", "parameters_of_text"]
 
@@ -30,7 +30,7 @@ def parameters_of_text(assignment: str) -> dict[str, Any]:
     try:
         return {name: read_json(value)}
     except BadJson as error:
-        if value.startswith(("[", "{", '"')) or not str(error).startswith("no JSON"):
+        if value.startswith(("[", "{", '"')) or not isinstance(error, NotJson):
             raise Misused(f"the parameter {name} cannot be sent: {error}") from None
         return {name: value}
 

@@ -9,7 +9,7 @@ from typing import Final
 from kotoba_client import Client, InvalidRequest, KotobaError, PasswordChangeRequired, Unauthorized
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.credentials import ask_password, credentials, use_credentials
-from kotoba_server.connection.single_request import failure_line
+from kotoba_server.connection.single_request import command_failure
 
 __all__ = ["change_password", "may_hold_password", "sign_in"]
 
@@ -39,7 +39,7 @@ def sign_in(server: Client) -> None:
         print("The password must be changed.", file=sys.stderr)
         change_password(server)
     except Unauthorized as error:
-        raise CommandFailed(failure_line(error)) from None
+        raise command_failure(error) from None
     except KotobaError:
         pass  # The prompt also opens while the server is down. A statement reports that.
 
@@ -58,7 +58,7 @@ def change_password(server: Client) -> None:
         except InvalidRequest as error:
             print(f"kotoba: {''.join(filter(str.isprintable, str(error)))}", file=sys.stderr)
         except KotobaError as error:
-            raise CommandFailed(failure_line(error)) from None
+            raise command_failure(error) from None
         else:
             use_credentials({**credentials(), "password": password})
             print("The password is changed.", file=sys.stderr)

@@ -79,7 +79,7 @@ class StateFile:
             self._db.executescript(_SCHEMA)
             self._db.execute("BEGIN IMMEDIATE")
         except sqlite3.DatabaseError as error:
-            busy = "locked" in str(error)
+            busy = error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY  # of any extended code
             why = "another import uses it" if busy else f"this is not a state file ({error})"
             raise LedgerFailed(f"{path}: {why}") from None
         self.execute, self.executemany = self._db.execute, self._db.executemany

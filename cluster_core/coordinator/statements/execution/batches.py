@@ -53,6 +53,7 @@ from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.graph.requests.fingerprints import request_name
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.scatter_gather import CHUNK
+from cluster_core.txn.idempotency import exceeds_record_quota
 from cluster_core.txn.items import StoredResponse, TransactionItem
 
 __all__ = ["Batches"]
@@ -219,7 +220,7 @@ async def _commit(
                 return await _resolve(context, batch, keyed, deadline)
             if not (isinstance(error, Overloaded) and context.router.may_try_again(deadline)):
                 raise
-            if "dedupe_entries_max" in error.detail:
+            if exceeds_record_quota(error):
                 keyed = None
         await asyncio.sleep(RETRY_DELAY_S)
 

@@ -16,9 +16,14 @@ _SMALLER: Final = "Use smaller batches: lower the n of IN TRANSACTIONS OF n ROWS
 _EDGES_FIRST: Final = "If one row is too much, delete the relationships in batches first."
 
 
+class _TransactionTooLarge(TooLarge):
+    """Its detail has the general advice."""
+
+
 def too_large(name: str, limit: int, what: str) -> TooLarge:
     """Build the refusal for the setting ``name``. ``what`` has a placeholder for its value."""
-    return TooLarge.beyond(name, limit, f"This transaction {what.format(limit)}. {_ADVICE}")
+    detail = f"This transaction {what.format(limit)}. {_ADVICE}"
+    return _TransactionTooLarge.beyond(name, limit, detail)
 
 
 @contextmanager
@@ -27,7 +32,7 @@ def advising(text: str, *, is_batched: bool) -> Iterator[None]:
     try:
         yield
     except TooLarge as error:
-        if _ADVICE in error.detail:
+        if isinstance(error, _TransactionTooLarge):
             advice = _advice(text, error.extra["name"], is_batched)
             error.detail = error.detail.replace(_ADVICE, advice)
         elif error.extra.get("name") == "cypher_memory_bytes_max" and batched_form(text):

@@ -13,7 +13,7 @@ from cluster_core.columns.shard import Traffic
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
-from cluster_core.cypher.errors import CypherError, argument_error, type_error
+from cluster_core.cypher.errors import CypherError, ReadOnlyProcedure, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
@@ -121,7 +121,7 @@ class ProcedureInvocation:
         program = await self._run.prepare(text, self.limits, self.functions.database, order)
         subject = f"a statement in {self._procedure.name}()"
         if not self._procedure.writes and (program.access != "read" or program.reads_files):
-            raise argument_error(f"{subject} cannot write, or read files")
+            raise ReadOnlyProcedure(self._procedure.name)
         if program.access == "schema" or program.in_transactions:
             raise argument_error(f"{subject} cannot change the schema, or commit batches")
         needs, checked = program.requirements, self._procedure.privileges
