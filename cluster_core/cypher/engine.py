@@ -15,7 +15,6 @@ from typing import Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.reports.activity import DATABASE
-from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.binder.review import review_preamble
 from cluster_core.cypher.commands.administration import AdministrationProgram
 from cluster_core.cypher.commands.schema import SchemaProgram
@@ -29,6 +28,7 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.masking import may_set_password
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
@@ -58,7 +58,7 @@ async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> P
     program: Program | None = _programs.find((database, text), limits)
     if program is None:
         _require_short(text, limits)
-        is_secret, literals = password_offset(text) is not None, None
+        is_secret, literals = may_set_password(text), None
         if not is_secret:
             scan = partial(Literals, text, limits.cypher_tokens_max)
             literals = await in_thread_if_long(len(text) // LIFTED_DIVISOR, scan)
@@ -96,7 +96,7 @@ async def _prepare_dynamic(
         _require_short(text, limits)
         work = partial(_program, text, limits, dynamic=order)
         program = await in_thread_if_long(len(text), work)
-        if isinstance(program, _QueryProgram) and password_offset(text) is None:
+        if isinstance(program, _QueryProgram) and not may_set_password(text):
             _programs.keep(key, program)
     return program
 

@@ -103,8 +103,11 @@ async def test_no_change_is_left_out_of_the_audit_log(caplog, monkeypatch):
         assert await run("CREATE ROLE a") == [("200", "CREATE ROLE a")]
         long = f"GRANT ROLE {'a, ' * 100}reader TO ada"
         assert await run(long, path="/db/system/query/v2") == [("200", long)]
+        assert await run("GRANT ROLE a /* set password later */ TO ada") == [
+            ("200", "GRANT ROLE a /* set password*******/ TO ada")
+        ]
         assert await run("// set password later\nCREATE USER b SET PASSWORD 'a secret'") == [
-            ("200", "CREATE USER b SET PASSWORD ******")
+            ("200", "CREATE USER b SET PASSWORD '******'")
         ]
         async with driver_of(cluster, ("", KEY)) as driver:
             await driver.execute_query("DROP ROLE a")
@@ -114,7 +117,7 @@ async def test_no_change_is_left_out_of_the_audit_log(caplog, monkeypatch):
         for schema in "CREATE INDEX FOR (n:A) ON (n.a)", "CALL apoc.schema.assert({}, {})":
             assert await run(schema, ADA) == [("200", "/v1/cypher")]
         assert await run(own.format(ADA[1]), ADA) == [
-            ("200", "ALTER CURRENT USER SET PASSWORD ******")
+            ("200", "ALTER CURRENT USER SET PASSWORD FROM '******' TO '******'")
         ]
 
 

@@ -18,8 +18,8 @@ import orjson
 
 from cluster_core.common.reports.activity import ClientInfo, database_of_transaction
 from cluster_core.coordinator.statements.activity.registry import abridged_map
+from cluster_core.cypher.masking import masked, masked_unparsed
 from cluster_core.errors import KotobaError, Refusing
-from kotoba_server.query_log.masking import masked, masked_unparsed
 from kotoba_server.query_log.writer import LogWriter
 from kotoba_server.request_info import RequestInfo
 

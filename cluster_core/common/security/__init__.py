@@ -1,1 +1,1 @@
-"""Principals and their privileges, and the hashing and redaction of passwords."""
+"""Principals and their privileges, and the hashing of passwords."""

@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from cluster_core.common.security.redaction import redacted
-
 __all__ = ["fingerprint_of", "without_values"]
 
 CHARACTERS_MAX: Final = 4_000
@@ -35,7 +33,7 @@ def fingerprint_of(text: str) -> str:
     >>> fingerprint_of("UNWIND [{a: 0x1f}, {a: true}] AS row // secret\\n RETURN [?, 'x'], $1")
     'UNWIND [{a: ?}, …] AS row RETURN [?, …], $1'
     """
-    plain = _IN_STATEMENT.sub(_replaced, redacted(text[:_READ_MAX])).strip()
+    plain = _IN_STATEMENT.sub(_replaced, text[:_READ_MAX]).strip()
     plain = _REPEATED.sub(lambda found: found[1] or f"{found[2]}, …", plain)
     is_cut = len(text) > _READ_MAX or len(plain) > CHARACTERS_MAX
     return plain[:CHARACTERS_MAX].encode(errors="replace").decode() + "…" * is_cut

@@ -6,8 +6,8 @@ import re
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.cypher.masking import may_set_password
 from cluster_core.errors import TooLarge
 
 __all__ = [
@@ -125,5 +125,5 @@ def _stray(text: str, start: int) -> CypherError:
     if (character := text[start]) in _UNCLOSED:
         return syntax_error("UnexpectedSyntax", f"this {_UNCLOSED[character]} is not closed", start)
     reason = "UnexpectedSyntax" if character.isascii() else "InvalidUnicodeCharacter"
-    shown = f" {character!r}" if password_offset(text) is None else ""
+    shown = "" if may_set_password(text) else f" {character!r}"
     return syntax_error(reason, f"unexpected character{shown}", start)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
-from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.cypher.masking import may_set_password
 from cluster_core.cypher.parser.expressions import Placed, Variable
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.parser.unsupported import advice_at
@@ -123,7 +123,7 @@ class TokenStream:
 
     def unexpected(self, wanted: str) -> CypherError:
         token = self.token
-        if self.is_secret or password_offset(self.text[: token.end]) is not None:
+        if self.is_secret or may_set_password(self.text[: token.end]):
             return self.refusal(f"expected {wanted}")
         text = self.text[token.start : token.end][:40]
         found = "the end" if token.key == END else f"`{text}`"

@@ -160,7 +160,7 @@ async def test_commands_work_over_http_and_are_audited_without_passwords(server,
             lines = await post(create, accept="application/x-ndjson", **{"idempotency-key": "k"})
         assert json.loads(lines.text.splitlines()[-1])["statistics"]["system_updates"] == 1
         audited = [vars(record) for record in caplog.records if record.msg == "administration"]
-        assert [line["statement"] for line in audited] == ["CREATE USER web SET PASSWORD ******"]
+        assert [line["statement"] for line in audited] == [create.replace(PASSWORD, "******")]
         assert PASSWORD not in repr(audited)
 
         refused = await post("RETURN 1", ("web", PASSWORD))

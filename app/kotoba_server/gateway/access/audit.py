@@ -9,7 +9,7 @@ from typing import Final
 
 from starlette.types import Message, Send
 
-from cluster_core.common.security.redaction import redacted
+from cluster_core.cypher.masking import masked
 from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
@@ -20,7 +20,7 @@ from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 __all__ = ["Auditor"]
 
 _LEADING_COMMENTS: Final = re.compile(r"\A(?:\s+|//[^\n]*|/\*.*?\*/)*+", re.DOTALL)
-"""Redaction would take the whole command after a comment such as "set password"."""
+"""They could fill a line that is abridged."""
 
 
 class Auditor:
@@ -88,7 +88,7 @@ class Auditor:
         finally:
             # Any user can fail to change its password, and must not flood the log that way.
             is_harmless = bool(command) and not identity.is_admin and 400 <= status < 500
-            text = redacted(_LEADING_COMMENTS.sub("", command))
+            text = masked(_LEADING_COMMENTS.sub("", command))
             self._log.administered(
                 caller, status, identity, text, names=names, is_change=writes and not is_harmless
             )

@@ -11,7 +11,6 @@ never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and und
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Callable, Hashable, Mapping
 from hashlib import sha256
 from itertools import count, islice
@@ -36,9 +35,15 @@ from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.common.scheduling.cancellation import Timeout, Timers
 from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.security.principals import Permission, Principal
-from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import IsolationLevel, NodeId, Timestamp
 from cluster_core.coordinator.statements.activity.statistics import StatementTable
+from cluster_core.cypher.masking import (
+    REDACTED,
+    masked,
+    masked_parameter,
+    masked_value,
+    sets_password,
+)
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import (
     KotobaError,
@@ -47,7 +52,7 @@ from cluster_core.errors import (
     Terminated,
     TerminatedByShutdown,
 )
-from cluster_core.files.locations import URL_CHARACTERS_MAX, name_of
+from cluster_core.files.locations import URL_CHARACTERS_MAX
 from cluster_core.txn.claims.claimant import Claimant
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
@@ -58,20 +63,13 @@ __all__ = ["Activity", "ActivityRegistry", "abridged_map", "timed_out"]
 log = logging.getLogger("kotoba.slow_statements")
 
 STATEMENT_CHARACTERS_MAX: Final = 4_000
+_MASKED_CHARACTERS_MAX: Final = STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX
+"""Masking needs the whole of a URL that begins in the reported part."""
 VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
 _PREEMPTED: Final = "because another user or database needed its memory"
 _SHUTDOWN: Final = "because its server is stopping"
-_URL: Final = re.compile(r"""(?<=')\w{1,10}://(?:[^'\\]|\\.)*|(?<=")\w{1,10}://(?:[^"\\]|\\.)*""")
-
-
-def _without_url_secrets(text: str) -> str:
-    """Remove the credentials and the query from each string literal that is a URL, as far as the
-    text is reported."""
-    return _URL.sub(
-        lambda it: name_of(it[0]), text[: STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX]
-    )
 
 
 def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:
@@ -273,7 +271,7 @@ class Activity:
                 self.id,
                 self.client.username,
                 *self._progress(),
-                _abridged_statement(_without_url_secrets(statement.text)),
+                _abridged_statement(statement.text),
             )
         if self._statement is statement:
             self._statement, self.details = None, ""
@@ -436,15 +434,19 @@ def _abridged(text: str, most: int) -> str:
 
 
 def _abridged_statement(text: str) -> str:
-    return _abridged(redacted(text[: STATEMENT_CHARACTERS_MAX + 1]), STATEMENT_CHARACTERS_MAX)
+    return _abridged(masked(text[:_MASKED_CHARACTERS_MAX]), STATEMENT_CHARACTERS_MAX)
 
 
 def _shown_parameters(statement: Statement) -> dict[str, Any]:
-    shown = abridged_map(statement.parameters)
-    is_secret = statement.program.requirements.command or password_offset(
-        statement.text[:STATEMENT_CHARACTERS_MAX]
-    )
-    return dict.fromkeys(shown, REDACTED) if is_secret else shown
+    text = statement.text[:_MASKED_CHARACTERS_MAX]
+    is_secret = statement.program.requirements.command or sets_password(text)
+    shown = dict(islice(statement.parameters.items(), VALUES_MAX))
+    for name, value in shown.items():
+        if is_secret:
+            shown[name] = REDACTED
+        elif isinstance(value, str):
+            shown[name] = masked_parameter(name, value[:_MASKED_CHARACTERS_MAX])
+    return abridged_map(shown)
 
 
 def abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -457,7 +459,7 @@ def abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
 
 def _abridged_value(value: Any) -> Any:
     if isinstance(value, str):
-        return _abridged(redacted(value[: VALUE_CHARACTERS_MAX + 1]), VALUE_CHARACTERS_MAX)
+        return _abridged(masked_value(value[: VALUE_CHARACTERS_MAX + 1]), VALUE_CHARACTERS_MAX)
     is_integer = type(value) in (bool, int) and value.bit_length() < 64
     return (
         value if value is None or is_integer or (type(value) is float and isfinite(value)) else "…"

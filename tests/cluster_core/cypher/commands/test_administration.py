@@ -9,9 +9,9 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
 from cluster_core.common.reports.activity import ClientInfo
-from cluster_core.common.security.redaction import redacted
 from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.masking import masked
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.errors import Forbidden
 from tests.cluster_core.cypher.town import rows_of
@@ -316,12 +316,12 @@ def test_redaction_removes_passwords_and_nothing_else():
         "SET /**/ PASSWORD",
         "SET //\nPASSWORD",
     ):
-        assert redacted(f"ALTER USER a {before} '{SECRET}'") == f"ALTER USER a {before} ******"
+        assert masked(f"ALTER USER a {before} '{SECRET}'") == f"ALTER USER a {before} '******'"
     for harmless in (
         "ALTER USER a SET PASSWORD CHANGE NOT REQUIRED",
         "MATCH (password) SET password.kind = 'password', password:Old RETURN\n password",
     ):
-        assert redacted(harmless) == harmless
+        assert masked(harmless) == harmless
 
 
 async def test_no_password_is_logged_listed_explained_or_cached(caplog, monkeypatch):
@@ -346,6 +346,7 @@ async def test_no_password_is_logged_listed_explained_or_cached(caplog, monkeypa
             await updates(node, "CREATE USER b SET PASSWORD $secret", secret=SECRET)
             with pytest.raises(CypherError) as caught:
                 await node.execute_cypher(nested)
-    assert caplog.text.count("SET PASSWORD ******") == 4
+    endings = (" '******'", " $secret", "******")
+    assert [caplog.text.count(f"SET PASSWORD{ending}") for ending in endings] == [2, 1, 1]
     assert "{'secret': '******'}" in repr(seen)
     assert SECRET not in repr([seen, caplog.text, caught.value, list(engine._programs._by_text)])

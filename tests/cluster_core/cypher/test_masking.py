@@ -1,8 +1,11 @@
-"""Tests that the query log hides a statement's secrets, and nothing of what it does."""
+"""Tests that masking hides a statement's secrets, and nothing of what it does."""
 
 import pytest
 
-from kotoba_server.query_log.masking import UNPARSED_CHARACTERS_MAX, masked, masked_unparsed
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.masking import UNPARSED_CHARACTERS_MAX, masked, masked_unparsed
+from cluster_core.cypher.parser.fingerprints import fingerprint_of
+from tests.cluster_core.single_node import single_node
 
 
 @pytest.mark.parametrize(
@@ -14,6 +17,13 @@ from kotoba_server.query_log.masking import UNPARSED_CHARACTERS_MAX, masked, mas
         "RETURN 'ALTER USER a SET PASSWORD ' + 'zqxj'",
         "LOAD CSV FROM 'https://ada:a zqxj@example.com/a.csv?token=zqxj' AS row RETURN row",
         "CALL apoc.cypher.run('LOAD CSV FROM \\'s3://a:zqxj@bucket/a?zqxj\\' AS r RETURN r', {})",
+        "RETURN 1 // set password zqxj",
+        "RETURN 'CREATE USER ' + $name + ' SET PASSWORD ' + 'zqxj'",
+        "RETURN $start + '\\nSET\\nPASSWORD \\'zqxj\\''",
+        "CALL apoc.cypher.doIt(\"CALL dbms.security.createUser('a', 'zqxj')\", {})",
+        "CALL apoc.cypher.run('RETURN genai.vector.encode($a, $b, {token: \\'zqxj\\'})', {})",
+        "CALL apoc.load.jsonParams($url, {Authorization: 'Bearer ' + 'zqxj'}, null)",
+        "WITH {`X-Api-Key`: 'zqxj'} AS options RETURN shop.embed('text', options)",
         "RETURN 1 // from https://example.com/?zqxj",
     ],
 )
@@ -25,6 +35,10 @@ def test_no_secret_remains(text):
     "text",
     [
         "CREATE USER a PASSWORD zqxj",
+        "CALL dbms.security.createUser('app', 'zqxj', false)",
+        "WITH 'zqxj' AS key RETURN genai.vector.encode('text', 'OpenAI', {token: key})",
+        "RETURN decrypt($text, 'zqxj')",
+        "CREATE DATABASE a OPTIONS {seedCredentials: 'zqxj'}",
         "CREATE USER a SET PASWORD 'zqxj",
         "CREATE USER 'a SET PASSWORD 'zqxj'",
         "LOAD CSV FROM https://a:zqxj@example.com AS row",
@@ -46,8 +60,37 @@ def test_no_secret_of_a_mistyped_statement_remains(text):
     ],
 )
 def test_no_prefix_hides_the_rest_of_a_statement(prefix):
-    rest = " MATCH (p:`A Person`) RETURN p.salary"
+    rest = " MATCH (p:`A Person` {name: 'Ada'}) RETURN p.salary"
     assert masked(prefix + rest).endswith(rest)
+    assert fingerprint_of(prefix + rest).endswith(rest.lstrip().replace("'Ada'", "?"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "CREATE (:Task {title: 'Set password', note: 'set password for Ada', owner: 'helpdesk'})",
+        "MATCH (password) SET password IS Old RETURN 'done'",
+        "MERGE (:Word {token: 'the'})",
+    ],
+)
+def test_ordinary_strings_stay(text):
+    assert masked(text) == text
+
+
+async def test_a_listing_masks_as_the_logs_do():
+    url = f"https://ada:{'zqxj' * 30}@example.com/a?zqxj"
+    text = f"SHOW TRANSACTIONS /* set password */ YIELD * WHERE '{url}' <> 'kept' RETURN "
+    text += "currentQuery, parameters"
+    async with single_node(ClusterConfig(partition_count=1)) as server:
+        result = await server.execute_cypher(text, {"url": url, "apiKey": "zqxj", "name": "Ada"})
+    parameters = {"url": "https://example.com/a", "apiKey": "******", "name": "Ada"}
+    assert result.rows == [[masked(text), parameters]]
+
+
+@pytest.mark.parametrize("mask", [masked, masked_unparsed])
+@pytest.mark.parametrize("preamble", ["CYPHER 25", "EXPLAIN cypher 4.4"])
+def test_the_language_version_is_no_literal(mask, preamble):
+    assert mask(f"{preamble} RETURN 25", literals=True) == f"{preamble} RETURN ******"
 
 
 def test_only_a_text_that_never_ran_is_cut():
