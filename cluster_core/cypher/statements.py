@@ -282,8 +282,8 @@ class Statement(NamedTuple):
     integer_ids: bool = False
     seed: bytes = b""
     """If set, every run draws the same random values."""
-    on_end: Callable[[str, BaseException | None], object] | None = None
-    """Called when a run has ended, with the id of its transaction and its error."""
+    on_end: Callable[[str, BaseException | None, Sequence[str]], object] | None = None
+    """Called when a run has ended, with its transaction's id, its error and ``Usage.inner``."""
     unsupported: Sequence[Problem] = ()
     """The parameters of an embedding program that hold something other than Cypher values."""
 

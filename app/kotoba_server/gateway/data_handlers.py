@@ -129,6 +129,7 @@ class DataHandlers:
         body = await self._bodies.read(scope, receive, headers, self._operation_bytes_max)
         await self._bodies.turn(body)
         operation = _read_operation(body, self._limits.entity_items_max)
+        caller_of(scope).log_operations([operation])
         await pause_after(body)
         if b"if-match" in headers:
             operation = _with_version(operation, headers)
@@ -169,6 +170,7 @@ class DataHandlers:
         body = await self._bodies.read(scope, receive, headers)
         time_slice = self._bodies.time_slice()
         batch = await self._read_batch(body, time_slice, is_ndjson=media_type == NDJSON)
+        caller_of(scope).log_operations(batch.operations)
         if not batch.operations:
             return await batch_response(batch.results([]), session, time_slice)
         tried = await served_by(scope, self._database).execute_batch(
@@ -211,8 +213,12 @@ class DataHandlers:
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
         time_slice = self._bodies.time_slice()
+        operations = await read_transaction(
+            body, self._limits, self._operation_bytes_max, time_slice
+        )
+        caller_of(scope).log_operations(operations)
         result = await served_by(scope, self._database).execute_transaction(
-            await read_transaction(body, self._limits, self._operation_bytes_max, time_slice),
+            operations,
             idempotency_key=idempotency_key,
             principal=self.access.principal(caller_of(scope), idempotency_key),
             timeout_ms=timeout_ms,

@@ -208,7 +208,7 @@ class CypherExecutor:
             text, parameters, integer_ids=self.dialect.integer_ids, convert=False
         )
         entry = self.caller.log_entry
-        return entry.watch(statement) if entry and is_logged else statement
+        return entry.watch(statement, self.options.as_of) if entry and is_logged else statement
 
     async def run(self, statement: Statement, idempotency_key: str | None = None) -> CypherResult:
         """Authorize a statement, and run it in the open transaction or else in its own."""

@@ -2,7 +2,7 @@
 
 ::
 
-    gateway, Bolt ──► entries ──► masking ──► writer: queue, thread ──► log_file or stdout
+    gateway, Bolt ──► entries, details ──► writer: queue, thread ──► log_file or stdout
 
 The log fails closed. While lines cannot be written, no entry can be opened, and so no new work
 starts. Work that has started always gets its line.

@@ -9,7 +9,7 @@ arrives through :meth:`Entry.end`.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING, Any, Final
 import orjson
 
 from cluster_core.common.reports.activity import ClientInfo, database_of_transaction
+from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.cypher.masking import masked, masked_unparsed
 from cluster_core.errors import KotobaError, Refusing
+from kotoba_server.query_log.details import Details
 from kotoba_server.query_log.writer import LogWriter
 from kotoba_server.request_info import RequestInfo
 
@@ -85,12 +87,15 @@ class Entry:
         host, port = request.address or ("unknown", 0)
         self._connection = f"{request.protocol} {host}:{port}"
         self._began_s = perf_counter()
+        self.details: Final = Details()
 
-    def watch(self, statement: Statement) -> Statement:
+    def watch(self, statement: Statement, as_of: Timestamp | None) -> Statement:
         """Return the statement to run in place of ``statement``, which reports its end here."""
         self.query = masked(statement.text, literals=self.log.masks_literals)
         self.unparsed, self.is_watching = None, True
         self.database = statement.program.requirements.use or self.database
+        if as_of is not None:
+            self.details.note_as_of(as_of)
         return statement._replace(on_end=self._end_statement)
 
     def end(self, error: BaseException | None = None) -> None:
@@ -98,7 +103,11 @@ class Entry:
         if self._event is None:
             self._write("success" if error is None else "fail", error)
 
-    def _end_statement(self, transaction_id: str, error: BaseException | None) -> None:
+    def _end_statement(
+        self, transaction_id: str, error: BaseException | None, inner: Sequence[str]
+    ) -> None:
+        if inner:
+            self.details.fields["innerQueries"] = inner
         # A read may run again after a repair of the store. Its failure must not hide its success.
         event = "success" if error is None else "fail"
         if self._event not in (event, "success"):
@@ -126,6 +135,7 @@ class Entry:
             "elapsedTimeMs": int(1000 * (perf_counter() - self._began_s)),
             "annotationData": abridged_map(self.metadata) if self.metadata else {},
             "failureReason": None if error is None else _code_of(error),
+            **self.details.fields,
         }
         if self.requested_user is not None:
             fields["requestedUser"] = self.requested_user[:_NAME_CHARACTERS_MAX]

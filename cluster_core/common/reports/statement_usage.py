@@ -15,6 +15,7 @@ T = TypeVar("T")
 
 CANDIDATES_MAX: Final = 8
 """The index candidates of one statement. Dynamic labels can make any number."""
+INNER_MAX: Final = 100
 
 
 class IndexCandidate(NamedTuple):
@@ -84,6 +85,8 @@ class Usage:
     """The encoded plan of the current attempt, without values."""
     merge_keys: tuple[MergeKey, ...] = ()
     has_read_cache = False
+    inner: tuple[str, ...] = ()
+    """The distinct fingerprints of what its procedures have run, and "…" beyond ``INNER_MAX``."""
 
     def __init__(self, fingerprint: str, now_ms: int, steady_s: Callable[[], float]) -> None:
         self.fingerprint: Final = fingerprint
@@ -95,6 +98,10 @@ class Usage:
         self.attempts += 1
         self.scanned_earlier += self.scanned
         self.scanned = self.rows = 0
+
+    def note_inner(self, fingerprint: str) -> None:
+        if len(self.inner) <= INNER_MAX and fingerprint not in self.inner:
+            self.inner += (fingerprint if len(self.inner) < INNER_MAX else "…",)
 
     def forget_reads(self) -> None:
         """Drop the counters and estimates, which include data that a read policy hides."""

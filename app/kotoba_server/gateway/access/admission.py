@@ -102,6 +102,8 @@ class Access:
             caller.log_entry.caller = identity
         elif caller.is_data_request and self.query_log is not None:
             caller.log_entry = self.query_log.open(caller, caller.database)
+            if caller.query_string and caller.need is not SIGNED_IN:  # Cypher takes none
+                caller.log_entry.details.note_query_string(caller.query_string)
         authorize(identity, caller.need, caller.database)
         if caller.names_database and caller.need is not SIGNED_IN:
             require_seen(identity, caller.database)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
@@ -16,6 +16,7 @@ from kotoba_server.gateway.access.credentials import Credentials, credentials_in
 from kotoba_server.gateway.access.rate_limits import ConcurrencyLimit
 from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.query_log import Entry
+from kotoba_server.query_log.details import AnyOperation
 from kotoba_server.request_info import RequestInfo
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ class Caller(RequestInfo):
     database = DATABASE
     names_database = False
     """True if the path of an HTTP request has the database."""
+    query_string = b""
     need = SIGNED_IN
     is_data_request = False
     """True if its admission opens an entry of the query log. Bolt opens one for each message."""
@@ -83,6 +85,14 @@ class Caller(RequestInfo):
             entry.transaction_id, entry.metadata = previous.transaction_id, previous.metadata
         entry.unparsed = text
 
+    def log_body(self, request: object) -> None:
+        if self.log_entry is not None:
+            self.log_entry.details.note_body(request)
+
+    def log_operations(self, operations: Iterable[AnyOperation]) -> None:
+        if self.log_entry is not None:
+            self.log_entry.details.note_operations(operations)
+
     def log_failure(self, error: BaseException) -> None:
         """Log that the request has failed, if its entry is still pending."""
         if self.log_entry is not None:
@@ -93,7 +103,7 @@ def attach_caller(scope: Scope) -> Caller:
     """Create the caller of an ASGI request, which :data:`caller_of` returns from then on."""
     path = scope["given_path" if "given_path" in scope else "path"]
     caller = scope["caller"] = Caller(scope["type"], scope.get("client"), scope.get("method"), path)
-    caller.headers = scope["headers"]
+    caller.headers, caller.query_string = scope["headers"], scope.get("query_string", b"")
     caller.credentials = credentials_in(caller.headers)
     if "database" in scope:
         caller.database, caller.names_database = scope["database"], True

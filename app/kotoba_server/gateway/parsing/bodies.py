@@ -131,6 +131,7 @@ class Bodies:
         body = await self.json(scope, receive, bytes_max)
         await self.turn(body)
         request = request_of(adapter, body)
+        caller_of(scope).log_body(request)
         await pause_after(body)
         return request
 

@@ -261,7 +261,7 @@ class Activity:
         if self.usage is not None:
             self.record(self.usage, elapsed_ms / 1000, has_failed=error is not None)
         if statement.on_end is not None:
-            statement.on_end(self.id, error)
+            statement.on_end(self.id, error, self.usage.inner if self.usage else ())
         if 0 < self._registry.slow_ms <= elapsed_ms:
             failure = error.code if isinstance(error, KotobaError) else "interrupted"
             log.warning(

@@ -141,6 +141,8 @@ class ProcedureInvocation:
         run = self._run
         held = 0 if self._procedure.in_transactions else run.kept_bytes + run.passing_bytes
         governor = run.governor.nested(held)  # a batch is a transaction with a limit of its own
+        if (usage := store.usage) is not None:
+            usage.note_inner(program.fingerprint)
         return await program.run(store, parameters, functions, governor, stream=stream)
 
 
