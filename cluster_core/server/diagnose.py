@@ -125,6 +125,7 @@ class Diagnostics:
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
             is_open=node.credentials.principals(may_be_old=True).is_open,
+            is_private=node.config.keys.admin_is_owner,
             follow=node.following.known(),
             history_retention_s=node.config.replication.history_retention_ms / 1000,
         )

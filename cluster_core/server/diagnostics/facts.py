@@ -230,6 +230,8 @@ class Facts:
     restore: RestoreStatus | None = None
     is_open: bool = False
     """True if the cluster has no user and no API key."""
+    is_private: bool = False
+    """True for the server of ``kotobadb.open``, which no other can join."""
     follow: FollowStatus | None = None
     history_retention_s: float = 86_400
     advice: Mapping[str, tuple[Sequence[IndexAdvice], float]] = field(default_factory=dict)

@@ -118,7 +118,7 @@ def nothing_may_fail(facts: Facts) -> Iterator[Issue]:
         for one in facts.partitions
         if len(one.voters) <= 2 and one.partition not in facts.too_few_voters
     ]
-    if not weak:
+    if not weak or facts.is_private:
         return
     decisive = sorted({name_of(node) for one in weak for node in one.voters})
     all_of_them = "" if len(weak) == len(facts.partitions) else f" to {counted(weak, '')}"

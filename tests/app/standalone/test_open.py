@@ -54,6 +54,7 @@ async def test_openers_share_a_private_server_and_leave_a_folder_that_moves(tmp_
     with kotobadb.open(folder, import_dir="files") as first:
         first.cypher("CREATE ()")
         assert_needs_the_key(first)
+        assert "nothing_may_fail" not in str(first.request("GET", "/v1/issues"))
         assert not any(path.stat().st_mode & 0o077 for path in (folder, *folder.rglob("*")))
         with pytest.raises(kotobadb.OpenFailed, match="with lock_waits='yield', not 'hold'"):
             kotobadb.open(folder, lock_waits="hold")
