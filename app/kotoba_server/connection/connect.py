@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -50,12 +51,17 @@ def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
 @contextmanager
 def connect_folder(given: Mapping[str, Any], *, may_create: bool) -> Iterator[str]:
     """Like :func:`connect`, for ``--folder``. Variables with another cluster's login are unused."""
+    from cluster_core.common.versioning.data_format import has_data
+
     folder = given["folder"]
     if given.get("url"):
         raise Misused("--folder does not go with --url")
-    if not (may_create or os.path.exists(os.path.expanduser(folder))):
-        raise CommandFailed(f"--folder: {folder} does not exist", exit_code=2)
+    is_new = not has_data(os.path.expanduser(folder))
+    if is_new and not may_create:
+        raise CommandFailed(f"--folder: there is no graph in {folder}", exit_code=2)
     with held_open(folder, {}) as opener:
+        if is_new:
+            print(f"created an empty graph in {folder}", file=sys.stderr)
         has_login = any(given.get(name) for name in ("user", "key_file", "password_file"))
         login = {} if has_login else {"key_file": opener.key_file}
         url = connect({**given, **login, "url": [opener.endpoints().http_url]})

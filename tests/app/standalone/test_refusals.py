@@ -67,7 +67,7 @@ def test_the_folder_of_a_running_server_is_refused(tmp_path):
 @pytest.mark.parametrize(
     ("command", "code", "message"),
     [
-        ("export --nodes -", 2, "does not exist"),
+        ("export --nodes -", 2, "there is no graph in"),
         ("cypher --url 127.0.0.1:1", 2, "--folder does not go with --url"),
         ("cypher --help", 0, "Read and write in Cypher"),
     ],
