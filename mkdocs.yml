@@ -28,6 +28,7 @@ nav:
       - use/load-csv.md
       - use/cypher.md
       - use/transactions.md
+      - use/time-travel.md
       - use/indexes.md
       - use/expiry.md
       - use/slow-queries.md

@@ -148,10 +148,12 @@ class CypherApi(FacadeBase):
         stream: bool = False,
         client: ClientInfo | None = None,
         isolation: IsolationLevel | None = None,
+        as_of: Timestamp | None = None,
     ) -> CypherTransaction:
         """Begin an explicit transaction, whose statements can use only this database.
 
-        ``consistency`` and ``max_staleness_ms`` apply only if it is ``read_only``.
+        ``consistency`` and ``max_staleness_ms`` apply only if it is ``read_only``. With ``as_of``,
+        it is read-only, and sees the graph of that time.
 
         ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
         of the transaction and of each statement. With ``eager_constraints``, a constraint
@@ -166,7 +168,8 @@ class CypherApi(FacadeBase):
         may_use_graph = self._name != SYSTEM_DATABASE and client.principal.may("access", self._name)
         return self._statements(self._name, client, uses_graph=may_use_graph).begin(
             freshness,
-            read_only=read_only,
+            as_of,
+            read_only=read_only or as_of is not None,
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,

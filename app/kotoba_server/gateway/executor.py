@@ -166,6 +166,7 @@ class CypherExecutor:
             stream=options.streams,
             client=client,
             isolation=options.isolation,
+            as_of=options.as_of,
         )
         handle.is_implicit = options.is_implicit
         self.transaction = Transaction(handle, client, options, database, dialect.follows_use)

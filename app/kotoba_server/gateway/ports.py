@@ -116,6 +116,7 @@ class CypherDatabase(Protocol):
         stream: bool = False,
         client: ClientInfo | None = None,
         isolation: IsolationLevel | None = None,
+        as_of: Timestamp | None = None,
     ) -> CypherTransaction: ...
 
 

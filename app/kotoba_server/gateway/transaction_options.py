@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.hlc import WALL_MS_MAX, last_of_ms, parse_timestamp
 from cluster_core.common.types import Consistency, IsolationLevel, Timestamp
 from cluster_core.errors import InvalidRequest
+from cluster_core.graph.model.temporal import DateTime
 
 if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
@@ -16,6 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["NotificationFilter", "TransactionOptions"]
 
 ISOLATION_KEY: Final = "kotoba.isolation"
+AS_OF_KEY: Final = "kotoba.as_of"
 
 
 class NotificationFilter(NamedTuple):
@@ -71,6 +75,23 @@ class TransactionOptions(msgspec.Struct, kw_only=True):
             self.isolation = metadata[ISOLATION_KEY]
             if self.isolation not in ("serializable", "read-committed"):
                 raise _invalid(ISOLATION_KEY, "'serializable' or 'read-committed'")
+        if (moment := metadata.get(AS_OF_KEY)) is not None:
+            self.as_of, self.read_only = _timestamp_of(moment), True
+            self.write_advice = f"a transaction with {AS_OF_KEY} reads the past, and cannot write"
+            self.metadata = {**metadata, AS_OF_KEY: str(moment)}  # logs would abridge a datetime
+
+
+def _timestamp_of(moment: object) -> Timestamp:
+    if isinstance(moment, DateTime):
+        return last_of_ms(min(max(moment.epoch_ns // 1_000_000, 0), WALL_MS_MAX))
+    if isinstance(moment, str):
+        with suppress(InvalidRequest):
+            return parse_timestamp(moment)
+    raise _invalid(
+        AS_OF_KEY,
+        "a datetime with a time zone, an RFC 3339 time such as '2026-11-23T14:36:40Z', or a "
+        "timestamp such as '1795444600123.00000'",
+    )
 
 
 def _invalid(key: str, expected: str) -> InvalidRequest:

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
+from cluster_core.common.hlc import HybridClock, format_timestamp, rfc3339, wall_of
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduling.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
 from cluster_core.common.scheduling.scheduler import lose_priority, scheduler
@@ -396,7 +396,8 @@ class Reads:
             raise NoLeader(f"standby {self._title(partition)} has not reached that time; try again")
         if timestamp < replica.kept_since:
             raise HistoryCollected(
-                f"{format_timestamp(timestamp)} is older than the retained history",
+                f"{format_timestamp(timestamp)} is older than the retained history, which "
+                f"begins at {rfc3339(replica.kept_since)} (history_retention_ms)",
                 kept_since=format_timestamp(replica.kept_since),
             )
         return replica

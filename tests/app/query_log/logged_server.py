@@ -30,9 +30,9 @@ class LoggedServer(Tenancy):
         for statement in statements:
             await self.cluster.execute_cypher(statement)
 
-    def driver(self, user):
+    def driver(self, user, **options):
         return AsyncGraphDatabase.driver(
-            self.bolt.url.replace("bolt", "neo4j"), auth=(user, PASSWORD)
+            self.bolt.url.replace("bolt", "neo4j"), auth=(user, PASSWORD), **options
         )
 
     async def post(self, user, path, **body):

@@ -108,7 +108,8 @@ class BeginRequest(RequestModel):
         dict[str, Any] | None,
         Field(
             description="Shown in the list of running transactions. The key `kotoba.isolation` "
-            "chooses the isolation level: `serializable` or `read-committed`."
+            "chooses the isolation level: `serializable` or `read-committed`. "
+            "With a time in `kotoba.as_of`, the transaction reads the past."
         ),
     ] = None
 

@@ -60,7 +60,8 @@ class Neo4jQuery(_Model):
         _Object | None,
         Field(
             description="Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the "
-            "isolation level: `serializable` or `read-committed`."
+            "isolation level: `serializable` or `read-committed`. "
+            "With a time in `kotoba.as_of`, the transaction reads the past."
         ),
     ] = None
     impersonated_user: Annotated[

@@ -110,6 +110,7 @@ class Statements:
     def begin(
         self,
         freshness: Freshness,
+        as_of: Timestamp | None,
         *,
         read_only: bool,
         timeout_ms: int | None,
@@ -124,6 +125,7 @@ class Statements:
             self._admission,
             self._notifier,
             freshness,
+            as_of,
             read_only=read_only,
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,

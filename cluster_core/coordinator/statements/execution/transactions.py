@@ -77,6 +77,7 @@ class OpenTransaction:
         admission: Admission,
         notifier: Notifier,
         freshness: Freshness,
+        as_of: Timestamp | None,
         *,
         read_only: bool,
         timeout_ms: int | None,
@@ -94,6 +95,7 @@ class OpenTransaction:
 
         It is serializable, whatever ``isolation`` says, if it is read-only or a server is too old.
         """
+        assert read_only or as_of is None
         self._slots = admission.transaction_slots(client, context.database)
         self._slots.acquire(Tenant(context.database, client.principal.tenant or client.username))
         self._context = context
@@ -121,6 +123,7 @@ class OpenTransaction:
             admission,
             self._activity,
             freshness if read_only else Freshness(),
+            as_of,
             read_only,
             eager_constraints,
             stream,

@@ -32,6 +32,7 @@ class TransactionScope(NamedTuple):
     admission: Admission
     activity: Activity
     freshness: Freshness
+    as_of: Timestamp | None
     is_read_only: bool
     eager_constraints: bool
     streams: bool
@@ -87,7 +88,7 @@ class Isolation(ABC):
     def _new_store(self) -> SnapshotStore:
         scope = self._scope
         reader = self._context.snapshot_reader(
-            scope.freshness, track_reads=not scope.is_read_only, lasting=True
+            scope.freshness, scope.as_of, track_reads=not scope.is_read_only, lasting=True
         )
         return SnapshotStore(
             self._context, reader, self._origin, eager_constraints=scope.eager_constraints

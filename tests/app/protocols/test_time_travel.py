@@ -1,0 +1,95 @@
+"""Tests of the transaction metadata ``kotoba.as_of``."""
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from neo4j import Query
+from neo4j.exceptions import ClientError
+
+from cluster_core.common.hlc import format_timestamp, wall_of
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.errors import InvalidRequest, NoLeader
+from tests.app.protocols.sessions import V1, Bolt, QueryApi, Refused
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.slow
+
+NAMES = "MATCH (n:Person) RETURN n.name"
+
+
+@pytest.fixture
+async def past(server):
+    """The time at which a person existed. The deletion is in a later millisecond."""
+    run = server.cluster.execute_cypher
+    created = (await run("CREATE (:Person {name: 'Eve'})")).timestamp
+    while wall_of((await run("CREATE ()")).timestamp) == wall_of(created):
+        pass
+    await run("MATCH (n) DELETE n")
+    return created
+
+
+@pytest.mark.parametrize("protocol", [Bolt, QueryApi, V1])
+async def test_a_transaction_reads_the_past_or_says_why_it_cannot(protocol, connect, past):
+    def at(moment):
+        return connect("ada", metadata={"kotoba.as_of": moment})
+
+    timestamp = format_timestamp(past)
+    assert await (await at(timestamp)).transact(NAMES, NAMES) == [["Eve"]]
+    assert await (await at(None)).transact(NAMES) == []
+    if protocol is not V1:
+        assert await (await at(timestamp)).run(NAMES) == [["Eve"]]
+    for moment, statement, reason in (
+        (timestamp, "CREATE ()", "reads the past, and cannot write"),
+        ("2101-01-01T00:00:00Z", NAMES, "in the future"),
+        *((value, NAMES, "must be a datetime") for value in ("yesterday", "", 0, [timestamp])),
+    ):
+        with pytest.raises(Refused, match=reason):
+            await (await at(moment)).transact(statement)
+
+
+async def test_execute_query_retries_at_its_datetime_and_keeps_its_bookmark(
+    server, past, monkeypatch
+):
+    moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=wall_of(past))
+    lasting = Queries.lasting
+
+    async def fail_once(*_):
+        monkeypatch.setattr(Queries, "lasting", lasting)
+        raise NoLeader("an election")
+
+    async with server.driver("ada", initial_retry_delay=0.001) as driver:
+        await driver.execute_query("CREATE ()")
+        bookmarks = await driver.execute_query_bookmark_manager.get_bookmarks()
+        server.new_lines()
+        monkeypatch.setattr(Queries, "lasting", fail_once)
+        records, summary, _ = await driver.execute_query(Query(NAMES, {"kotoba.as_of": moment}))
+        assert [record.values() for record in records] == [["Eve"]]
+        assert not any(status.is_notification for status in summary.gql_status_objects)
+        assert await driver.execute_query_bookmark_manager.get_bookmarks() == bookmarks
+        events, metadata = zip(*server.new_lines("event", "annotationData"), strict=True)
+        assert events == ("fail", "rollback", "success", "commit")
+        assert metadata[2]["kotoba.as_of"].startswith(f"{moment:%Y-%m-%dT%H:%M}")
+        assert (await driver.execute_query(NAMES)).records == []
+        for wrong, reason in (
+            (moment.replace(tzinfo=None), "with a time zone"),
+            (datetime(9999, 1, 1, tzinfo=UTC), "in the future"),
+        ):
+            with pytest.raises(ClientError, match=reason):
+                await driver.execute_query(Query(NAMES, {"kotoba.as_of": wrong}))
+
+
+async def test_an_embedded_transaction_in_the_past_is_read_only(server, past):
+    transaction = server.cluster.begin_cypher(as_of=past)
+    assert (await transaction.run(NAMES)).rows == [["Eve"]]
+    with pytest.raises(InvalidRequest, match="read-only"):
+        await transaction.run("CREATE ()")
+
+
+@pytest.mark.full
+async def test_a_time_before_the_history_is_told_where_that_begins(server, past):
+    await asyncio.to_thread(eventually, server.cluster.node.router.kept_since, 60)
+    async with server.driver("ada") as driver:
+        for moment in "2001-01-01T00:00:00Z", datetime(1900, 1, 1, tzinfo=UTC):
+            with pytest.raises(ClientError, match="retained history, which begins at 2"):
+                await driver.execute_query(Query(NAMES, {"kotoba.as_of": moment}))
