@@ -16,6 +16,7 @@ from time import perf_counter
 from typing import Any, Final
 
 from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
+from cluster_core.common.reports.tracing import is_traced
 from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
@@ -37,6 +38,7 @@ from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.bolt.results import FailedResult, OpenResult, scalar_records
 from kotoba_server.bolt.routing import database_name, route_response, routing_table
 from kotoba_server.bolt.session import Session
+from kotoba_server.bolt.spans import StatementSpan
 from kotoba_server.bolt.summaries import greeting, summary_of
 from kotoba_server.bolt.values import (
     legacy_revive,
@@ -107,6 +109,7 @@ class BoltHandler:
         self._access = gateway.access
         self._query_log = gateway.access.query_log
         self._metrics = gateway.metrics
+        self._is_traced = is_traced()
         self._pace = gateway.time_slice()
         self._budget = gateway.parameter_memory.budget
         self._allocation = Allocation(gateway.parameter_memory)
@@ -237,7 +240,8 @@ class BoltHandler:
         response = _DONE
         match request:
             case messages.Run():
-                response = await self._run(request)
+                self._admit()
+                response = await (self._run_traced if self._is_traced else self._run)(request)
             case messages.Pull() | messages.Discard():
                 response = await self._take(request.wanted, sends=type(request) is messages.Pull)
             case messages.Begin():
@@ -337,8 +341,12 @@ class BoltHandler:
         exists = name == DATABASE or await has_graph(self._database, self._caller.principal, name)
         self._executor.begin(name if exists else SYSTEM_DATABASE)
 
-    async def _run(self, run: messages.Run) -> bytes:
-        self._admit()
+    async def _run_traced(self, run: messages.Run) -> bytes:
+        span = StatementSpan(self._executor, run.options.tx_metadata)
+        with span.current():
+            return await self._run(run, span)
+
+    async def _run(self, run: messages.Run, span: StatementSpan | None = None) -> bytes:
         executor, transaction = self._executor, self._executor.transaction
         if transaction is None:
             await self._apply_options(run.options)
@@ -348,7 +356,7 @@ class BoltHandler:
                 self.session.reserve(self._budget, owner.tenant)
         statement = await executor.prepare(run.statement, run.parameters)
         try:
-            result = await executor.run(statement)
+            result = await executor.run(span.watch(statement) if span else statement)
         except CypherError as error:
             self._caller.log_failure(error)
             is_read = error.phase == RUNTIME and statement.required_access == "read"
