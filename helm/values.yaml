@@ -50,7 +50,7 @@ service:
   # Where drivers are routed. `dialled`, which is advised: to the address in their URL.
   # `servers`: to externalHost, or else to the pods.
   routing: servers
-  # ClientIP keeps a client on one pod, as transactions of /v1/cypher need. None spreads its
+  # ClientIP keeps a client on one pod, which saves HTTP transactions a hop. None spreads its
   # connections. The default is ClientIP, but None for a LoadBalancer, which may refuse it.
   sessionAffinity: ""
   annotations: {}

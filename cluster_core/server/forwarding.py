@@ -27,7 +27,14 @@ import msgspec
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, NodeName, name_of
-from cluster_core.errors import InternalError, KotobaError, NotFound, OutcomeUnknown, Unavailable
+from cluster_core.errors import (
+    InternalError,
+    KotobaError,
+    NotFound,
+    OutcomeUnknown,
+    TooLarge,
+    Unavailable,
+)
 from cluster_core.replication.messaging.methods import EMPTY, RAW, TEXT, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
 
@@ -66,6 +73,7 @@ class _Reply(msgspec.Struct, array_like=True, frozen=True):
 class _Pending(NamedTuple):
     read: Read
     response: bytearray
+    bytes_max: int
 
 
 _HOLDS: Final = Method("forward.holds", TEXT, bool)
@@ -121,11 +129,13 @@ class Forwarding:
             raise Unavailable("The server of this transaction is unreachable. Begin a new one")
         return None
 
-    async def forward(self, owner: NodeId, head: bytes, read: Read) -> tuple[bytes, bytearray]:
+    async def forward(
+        self, owner: NodeId, head: bytes, read: Read, bytes_max: int
+    ) -> tuple[bytes, bytearray]:
         """Return the owner's response. Only NoLeader means that the request was not executed."""
         assert self._rpc is not None
         number, response = self._rpc.new_id(), bytearray()
-        self._pending[owner, number] = _Pending(read, response)
+        self._pending[owner, number] = _Pending(read, response, bytes_max)
         try:
             reply = await self._rpc.call(
                 owner, _REQUEST, _Chunk(number, head), within(REQUEST_S_MAX)
@@ -139,7 +149,10 @@ class Forwarding:
         return await self._request(owner, number).read()
 
     async def _serve_write(self, owner: NodeId, chunk: _Chunk) -> None:
-        self._request(owner, chunk.request).response.extend(chunk.data)
+        pending = self._request(owner, chunk.request)
+        if len(pending.response) > pending.bytes_max:
+            raise TooLarge("the forwarded response is too large", limit=pending.bytes_max)
+        pending.response.extend(chunk.data)
 
     def _request(self, owner: NodeId, number: int) -> _Pending:
         if (pending := self._pending.get((owner, number))) is None:

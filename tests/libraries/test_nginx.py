@@ -59,7 +59,7 @@ def events(proxy, types):
 
 
 @pytest.mark.parametrize("database", [None, "shop"])
-def test_a_transaction_stays_on_its_server_across_connections(proxy, http, database):
+def test_a_transaction_continues_at_any_server(proxy, http, database):
     root = f"/v1/databases/{database}" if database else "/v1"
     if database:
         rows(http, f"CREATE DATABASE {database} WAIT", "/v1/databases/system")

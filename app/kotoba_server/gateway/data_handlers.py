@@ -23,6 +23,7 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, caller_of
+from kotoba_server.gateway.affinity import Forwarder
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -40,7 +41,7 @@ from kotoba_server.gateway.parsing.batch import (
     read_transaction,
 )
 from kotoba_server.gateway.parsing.bodies import JSON_ONLY, Bodies, model_of, pause_after
-from kotoba_server.gateway.parsing.cypher_requests import read_cypher_request
+from kotoba_server.gateway.parsing.cypher_requests import parameters_in, read_cypher_request
 from kotoba_server.gateway.parsing.edge_batch import read_edge_batch
 from kotoba_server.gateway.parsing.json_checks import keys_of, refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
@@ -118,6 +119,7 @@ class DataHandlers:
         self.memory: Final = database.memory
         self._limits = database.config.limits
         self.transactions: Final = OpenTransactions(database)
+        self.forwarder: Final = Forwarder(database, access, self.transactions)
         self.is_draining = False
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
@@ -259,10 +261,18 @@ class DataHandlers:
     ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
         is_new_work_refused = self.is_draining  # an upload that began earlier may finish
-        request, parameters = await read_cypher_request(self._bodies, scope, receive, allocation)
+        request, body = await read_cypher_request(self._bodies, scope, receive, allocation)
+        if request.transaction is not None:
+            reply = await self.forwarder.response_of_owner(
+                request.transaction, scope, receive, body
+            )
+            if reply is not None:
+                return HttpResponse(reply.status_code, reply.raw_headers, bytes(reply.body))
+        allocation.add(-len(body))
+        del body
         accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
         as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
-        executor = self.executor(scope)
+        executor, parameters = self.executor(scope), await parameters_in(request, time_slice)
         if request.transaction is not None:
             with self.transactions.using(request.transaction, executor):
                 _refuse_auto_commit_options(request, headers)

@@ -40,6 +40,7 @@ from kotoba_server.gateway.access.origin_checks import (
 from kotoba_server.gateway.access.proxies import ReverseProxy
 from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.gateway.access.websockets import serve_socket
+from kotoba_server.gateway.affinity import ForwardedRequests
 from kotoba_server.gateway.dashboard import DASHBOARD, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.databases import with_neo4j_database, without_prefix
@@ -48,7 +49,6 @@ from kotoba_server.gateway.error_formats import response_for
 from kotoba_server.gateway.fast_path import FastPath, Handler
 from kotoba_server.gateway.lazy_api import LazyApi
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.neo4j.affinity import ForwardedRequests
 from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import DATABASE_PREFIX, NEO4J_PREFIX, NODE_PREFIX

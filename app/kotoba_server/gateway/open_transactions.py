@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.executor import CypherExecutor, Transaction
@@ -69,6 +70,12 @@ class OpenTransactions:
     def holds(self, id: str) -> bool:
         return id in self._entries
 
+    def impersonated_client(self, id: str, identity: Principal) -> ClientInfo | None:
+        """Return the client of a transaction in which ``identity`` impersonates another user."""
+        if (entry := self._entries.get(id)) is None or entry.owner != _owner(identity):
+            return None
+        return entry.transaction.client if entry.transaction.client.impersonator else None
+
     def any_open(self) -> bool:
         return any(entry.transaction.handle.is_open for entry in self._entries.values())
 
@@ -81,10 +88,7 @@ class OpenTransactions:
         """
         entry, caller = self._entries.get(id), executor.caller
         if entry is None or entry.owner != _owner(caller.identity):
-            raise NotFound(
-                "This server has no such transaction. All requests of a transaction must reach "
-                "the server that began it"
-            )
+            raise NotFound("No reachable server has this transaction. It may have ended")
         if (logged := caller.log_entry) is not None:
             logged.transaction_id, logged.metadata = id, entry.transaction.options.metadata
         if entry.is_busy:

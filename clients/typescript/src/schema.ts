@@ -239,7 +239,7 @@ export interface paths {
         /**
          * Begin an explicit Cypher transaction
          * @description Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
-         *     it to roll it back. Its requests must reach this server one at a time, with the same API key.
+         *     it to roll it back. Its requests may reach any server, one at a time, with the same credentials.
          */
         post: operations["begin_transaction"];
         delete?: never;
@@ -2608,11 +2608,21 @@ export interface components {
             timeout_ms?: number | null;
             /**
              * Metadata
-             * @description Shown in the list of running transactions. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`.
+             * @description Shown in the list of running transactions. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`. With a time in `kotoba.as_of`, the transaction reads the past.
              */
             metadata?: {
                 [key: string]: unknown;
             } | null;
+            /**
+             * Read Only
+             * @description Refuse statements that write, and take no locks.
+             */
+            read_only?: boolean | null;
+            /**
+             * Impersonated User
+             * @description Run as this user. It takes the privilege `IMPERSONATE`.
+             */
+            impersonated_user?: string | null;
         };
         /**
          * BegunTransaction
@@ -4385,7 +4395,7 @@ export interface components {
             maxExecutionTime?: number | null;
             /**
              * Txmetadata
-             * @description Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`.
+             * @description Shown by `SHOW TRANSACTIONS`. The key `kotoba.isolation` chooses the isolation level: `serializable` or `read-committed`. With a time in `kotoba.as_of`, the transaction reads the past.
              */
             txMetadata?: {
                 [key: string]: unknown;
@@ -7866,7 +7876,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            /** @description `forbidden`: Forbidden */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -16653,7 +16663,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            /** @description `forbidden`: Forbidden */
             403: {
                 headers: {
                     [name: string]: unknown;

@@ -11,12 +11,13 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
 from cluster_core.server import forwarding
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.gateway.affinity import AFFINITY
 from kotoba_server.gateway.main import create_app
-from kotoba_server.gateway.neo4j.affinity import AFFINITY
 from kotoba_server.gateway.rendering.large_bodies import SLICE_BYTES
 from kotoba_server.peers.transport import HttpTransport
 from kotoba_server.query_log import LogFile, QueryLog
 from tests.app.gateway.test_neo4j_apis import TX, begin, listed, outcome, values
+from tests.app.protocols.sessions import V1, Refused, sessions_of
 from tests.app.query_log.logged_server import PASSWORD, LoggedServer, new_user
 from tests.app.test_database_isolation import CONFIG, ROOT_KEY
 from tests.waiting import eventually
@@ -169,3 +170,59 @@ async def test_a_lost_chunk_in_either_direction_leaves_the_outcome_unknown(serve
         response = await entry.client.post(f"{await begin(owner.client)}/commit", json=LARGE)
         assert outcome(response) == (504, "TransactionCommitFailed")
         assert not owner.gateway.is_busy()
+
+
+V1_BEGIN = "/v1/cypher/transactions"
+
+
+async def test_a_transaction_of_v1_keeps_its_options_at_another_server(servers):
+    owner, entry = servers
+    await entry.administer(
+        *map(new_user, ("service", "ada")),
+        "CREATE DATABASE shop WAIT",
+        "GRANT ROLE editor TO ada",
+        "CREATE ROLE proxy",
+        "GRANT IMPERSONATE (ada) ON DBMS TO proxy",
+        "GRANT ROLE proxy TO service",
+    )
+    await owner.administer("CREATE ROLE last")
+    count, as_ada = "MATCH (n) RETURN count(n)", {"database": "shop", "impersonated": "ada"}
+    async with sessions_of(V1, [owner.client, *[entry.client] * 3], None) as connect:
+        assert await (await connect("service", **as_ada)).transact("CREATE ()", count) == [[1]]
+        assert owner.new_lines("event", "authenticatedUser", "executingUser", "database") == [
+            (event, "service", "ada", "shop") for event in ("success", "success", "commit")
+        ]
+        assert entry.new_lines() == []
+        with pytest.raises(Refused, match="read access mode"):
+            await (await connect("service", read_only=True, **as_ada)).transact("CREATE ()")
+        for name in "service", "":
+            with pytest.raises(Refused, match="Cannot impersonate"):
+                await (await connect("ada", impersonated=name)).begin()
+        session = await connect("service", **as_ada)
+        await session.begin()
+        await session.run("CREATE ()")
+        assert (await entry.post("ada", f"{session.transaction}/commit")).status_code == 404
+        await session.rollback()  # although the service itself cannot see the database
+        assert not owner.cluster.node.activity.local.running
+    assert (await entry.cluster.execute_cypher(f"USE shop {count}")).rows == [[1]]
+
+
+@pytest.mark.full
+async def test_v1_forwards_a_large_body_and_reports_a_lost_commit(servers):
+    owner, entry = servers
+    begun = (await owner.client.post(V1_BEGIN, json={})).json()["id"]
+    response = await entry.client.post("/graph/v1/cypher", json=LARGE | {"transaction": begun})
+    assert response.json()["rows"] == [[TEXT]]
+    for unknown in "", "é", "x" * 1_000, "neo4j-transaction-1":
+        body = {"statement": "RETURN 1", "transaction": unknown}
+        assert (await entry.client.post("/v1/cypher", json=body)).status_code == 404
+    entry.cluster.node.rpc.unregister("forward.read")
+    assert (await entry.client.post(f"{V1_BEGIN}/{begun}/commit", json={})).status_code == 504
+
+
+@pytest.mark.full
+async def test_an_entry_server_buffers_no_unbounded_response(servers, monkeypatch):
+    owner, entry = servers
+    forward = entry.cluster.forwarding.forward
+    monkeypatch.setattr(entry.cluster.forwarding, "forward", lambda *given: forward(*given[:3], 1))
+    assert (await entry.client.post(await begin(owner.client), json=LARGE)).status_code == 504

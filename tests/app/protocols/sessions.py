@@ -158,6 +158,8 @@ class V1(_Http):
         options = {
             "timeout_ms": self.timeout_s and 1_000 * self.timeout_s,
             "metadata": self.metadata,
+            "read_only": self.read_only,
+            "impersonated_user": self.impersonated,
         }
         begun = await self._send(f"{self._path}/transactions", options)
         self.transaction = f"{self._path}/transactions/{begun['id']}"

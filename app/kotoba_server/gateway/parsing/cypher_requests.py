@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from itertools import chain, islice, repeat
 from operator import contains
 from typing import Any, Final
@@ -24,7 +25,7 @@ from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
 
-__all__ = ["read_cypher_request"]
+__all__ = ["parameters_in", "read_cypher_request"]
 
 _ESCAPED_COLON: Final = rb"\u003"
 """The last digit may be in either case."""
@@ -36,20 +37,22 @@ _FIELDS_MAX: Final = 100
 
 async def read_cypher_request(
     bodies: Bodies, scope: Scope, receive: Receive, allocation: Allocation
-) -> tuple[CypherRequest, dict[str, Datum]]:
-    """Return the request and its parameters, whose memory is added to ``allocation``."""
+) -> tuple[CypherRequest, bytes]:
+    """Return the request and its body, whose memory is added to ``allocation``."""
     body = await bodies.json(scope, receive, setting="cypher_body_bytes_max", allocation=allocation)
-    time_slice = bodies.time_slice()
     if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
         request = _parsed(body)
     else:
         from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
-        request = _validated(await parse_object(body, time_slice, allocation.add))
+        request = _validated(await parse_object(body, bodies.time_slice(), allocation.add))
     caller_of(scope).log_statement(request.statement)
-    parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
-    allocation.add(-len(body))
-    return request, parameters
+    return request, body
+
+
+def parameters_in(request: CypherRequest, time_slice: TimeSlice) -> Awaitable[dict[str, Datum]]:
+    """Convert the parameters to Cypher values."""
+    return _map(request.parameters or {}, "parameters", 0, time_slice)
 
 
 def _parsed(body: bytes) -> CypherRequest:

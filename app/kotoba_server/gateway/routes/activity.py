@@ -7,10 +7,11 @@ from typing import Annotated, Final
 import msgspec
 from fastapi import Depends, Path, Request, Response
 
+from cluster_core.common.reports.activity import SYSTEM_DATABASE, database_of_transaction
 from cluster_core.errors import NotFound, OutcomeUnknown
 from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, handlers_of, no_parameters
 from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import activity as schemas
 from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
@@ -48,7 +49,14 @@ async def terminate_transaction(
     """Rolls back a transaction on any server. A commit that has begun is not interrupted, and
     committed batches stay. Only an `admin` may terminate the transactions of other API keys.
     """
-    result = await database.terminate_transaction(id, client=caller_of(request.scope).client_info())
+    client, name = caller_of(request.scope).client_info(), database_of_transaction(id)
+    if name != SYSTEM_DATABASE and not client.principal.sees(name):
+        # It may have begun the transaction as another user, which only the owner knows.
+        handlers = handlers_of(request)
+        if reply := await handlers.forwarder.response_of_owner(id, request.scope, request.receive):
+            return reply
+        client = handlers.transactions.impersonated_client(id, client.principal) or client
+    result = await database.terminate_transaction(id, client=client)
     if result.outcome == "not_found":
         raise NotFound(result.message)
     if result.outcome == "unknown":

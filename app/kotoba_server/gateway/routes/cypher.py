@@ -102,14 +102,21 @@ async def execute_cypher(request: Request) -> Response:
     "/v1/cypher/transactions",
     summary="Begin an explicit Cypher transaction",
     response_model=BegunTransaction,
-    responses=problems(*BAD_BODY, *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "forbidden", *UNAVAILABLE),
 )
 async def begin_transaction(request: Request, body: BeginRequest) -> Response:
     """Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
-    it to roll it back. Its requests must reach this server one at a time, with the same API key.
+    it to roll it back. Its requests may reach any server, one at a time, with the same credentials.
     """
     executor = (handlers := handlers_of(request)).executor(request.scope)
-    options = TransactionOptions(timeout_ms=body.timeout_ms, metadata=body.metadata, streams=False)
+    if body.impersonated_user is not None:
+        executor.impersonate(body.impersonated_user)
+    options = TransactionOptions(
+        read_only=bool(body.read_only),
+        timeout_ms=body.timeout_ms,
+        metadata=body.metadata,
+        streams=False,
+    )
     await executor.configure(options)
     return to_fastapi(json_response({"id": handlers.begin(executor)}))
 
@@ -137,6 +144,9 @@ async def commit_transaction(
 ) -> Response:
     """The transaction ends whatever the outcome. After `conflict`, run it again."""
     executor = (handlers := handlers_of(request)).executor(request.scope)
+    forward = handlers.forwarder.response_of_owner
+    if reply := await forward(id, request.scope, request.receive, b"{}"):
+        return reply
     with handlers.transactions.using(id, executor):
         timestamp = await executor.commit()
     return to_fastapi(json_response({"timestamp": format_timestamp(timestamp)}))

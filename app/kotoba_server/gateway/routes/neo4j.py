@@ -21,11 +21,13 @@ from orjson import dumps
 from pydantic import BaseModel
 
 from cluster_core.catalog.databases import DatabaseNotFound
+from cluster_core.common.reports.activity import transaction_id
 from cluster_core.common.types import name_of
-from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
+from cluster_core.errors import InvalidRequest, KotobaError, OutcomeUnknown, Unreachable
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.proxies import root_url
-from kotoba_server.gateway.neo4j.affinity import AFFINITY, response_of_owner
-from kotoba_server.gateway.neo4j.errors import TransactionNotFound, errors_response
+from kotoba_server.gateway.affinity import AFFINITY
+from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
 from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
@@ -34,6 +36,7 @@ from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import ClientGone, invalid, presentable
 from kotoba_server.gateway.rendering.large_bodies import SlicedResponse
 from kotoba_server.gateway.rendering.responses import to_fastapi
+from kotoba_server.gateway.routes.dependencies import handlers_of
 from kotoba_server.gateway.routes.route_classes import RawRoute, new_router
 from kotoba_server.gateway.schemas.neo4j import (
     Neo4jAnswer,
@@ -239,6 +242,17 @@ def _results(
     return SlicedResponse(memoryview(body), 201 if headers else 200, headers, JSON.decode())
 
 
+async def _response_of_owner(request: Request) -> Response | None:
+    caller, forwarder = caller_of(request.scope), handlers_of(request).forwarder
+    transaction = transaction_id(caller.database, request.path_params["id"])
+    try:
+        return await forwarder.response_of_owner(transaction, request.scope, request.receive)
+    except OutcomeUnknown as error:
+        caller.log_failure(error)
+        document = {"errors": [error_json(error, commits=True)]}
+        return to_fastapi(errors_response(error, request.scope, document, error.status))
+
+
 # The inputs, for OpenAPI.
 
 
@@ -267,7 +281,7 @@ class _StatementsBody:
 
 def _add(handler: _Handler, step: _Step, path: str, summary: str) -> None:
     async def endpoint(request: Request) -> Response:
-        if "{id}" in path and (forwarded := await response_of_owner(request)):
+        if "{id}" in path and (forwarded := await _response_of_owner(request)):
             return forwarded
         exchange = Exchange(request)
         with closing(Allocation(exchange.bodies.parameter_memory)) as allocation:

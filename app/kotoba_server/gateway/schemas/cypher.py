@@ -112,6 +112,12 @@ class BeginRequest(RequestModel):
             "With a time in `kotoba.as_of`, the transaction reads the past."
         ),
     ] = None
+    read_only: Annotated[
+        bool | None, Field(description="Refuse statements that write, and take no locks.")
+    ] = None
+    impersonated_user: Annotated[
+        str | None, Field(description="Run as this user. It takes the privilege `IMPERSONATE`.")
+    ] = None
 
 
 class CommitRequest(RequestModel):
