@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.composition import Mode, _compose, _transport
 from kotoba_server.daemon.dev_cluster import free_run
-from kotoba_server.daemon.serve import _compose, _tls, _transport
+from kotoba_server.daemon.process import _tls
 from kotoba_server.settings import NodeSettings, load_settings
 
 pytestmark = pytest.mark.full
@@ -36,7 +37,9 @@ async def test_a_refusal_lasts_as_long_as_its_cause(tmp_path, monkeypatch):
     settings = load_settings(NodeSettings, options)
     tls = _tls(settings)
     transport = _transport(settings, tls)
-    cluster = _compose(settings, transport, tls, [], None, None, plugins=None, wants_keys=True)
+    cluster = _compose(
+        settings, transport, tls, [], None, None, plugins=None, wants_keys=True, mode=Mode()
+    )
     await cluster.start(settings.address)
     try:
         await cluster.ready()
