@@ -128,10 +128,14 @@ class Dependencies:
     ) -> None:
         self._info, self._kinds, self._known = info, info.kinds, known
         self._has_element_parameters = info.has_element_parameters and not for_write_order
+        self._is_for_write_order = for_write_order
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
         self._unwound: set[int] = set()
         """Neo4j knows no type for these, since it turns a literal list into a parameter."""
+        self._map_lists: set[int] = set()
+        self._known_maps: set[int] = set()
+        """The unwound items of collected maps, whose type Neo4j does know."""
         self._untyped_lists: set[int] = set()
         self._untyped_items: set[int] = set()
         """The variables of ``FOREACH`` over such lists."""
@@ -255,7 +259,8 @@ class Dependencies:
         for clause in clauses:
             match clause:
                 case bound_tree.Unwind():
-                    self._unwound.add(clause.slot)
+                    is_map = self._is_for_write_order and self._is_map_list(clause.source)
+                    (self._known_maps if is_map else self._unwound).add(clause.slot)
                     self._assign(clause.slot, clause.source)
                 case bound_tree.LoadCsv():
                     for slot in (clause.slot, clause.number_slot, clause.path_slot):
@@ -270,8 +275,7 @@ class Dependencies:
                 case bound_tree.Projection():
                     for slot, value in (*clause.values, *clause.aggregates, *clause.results):
                         self._assign(slot, value)
-                        if self._is_untyped_list(value):
-                            self._untyped_lists.add(slot)
+                        self._classify_list(slot, value)
                 case bound_tree.CallSubquery():
                     self._trace(operators_of(clause.query))
                 case bound_tree.Update(changes):
@@ -428,6 +432,8 @@ class Dependencies:
     def _lookup(self, part: Expression) -> tuple[Expression, str | None] | None:
         """Return the subject and the key if ``part`` may read a property, and not a list's item."""
         match part:
+            case tree.Property(Slot(slot)) if slot in self._known_maps:
+                return None
             case tree.Property(subject, key):
                 return subject, key
             case tree.Subscript(subject, index) if kind(subject, self._info) is not Kind.LIST:
@@ -444,6 +450,12 @@ class Dependencies:
             return True
         return key is not None and kind(subject, self._info) is Kind.ANY
 
+    def _classify_list(self, slot: int, value: Expression) -> None:
+        if self._is_untyped_list(value):
+            self._untyped_lists.add(slot)
+        if self._is_map_list(value):
+            self._map_lists.add(slot)
+
     def _is_untyped_list(self, value: Expression) -> bool:
         """Return True if Neo4j cannot tell that the items of a list are elements."""
         match value:
@@ -453,7 +465,22 @@ class Dependencies:
                 return not items or any(map(self._is_untyped_list, items))
             case tree.Case(_, _, results, otherwise):
                 return any(map(self._is_untyped_list, filter(None, (*results, otherwise))))
+            case tree.Comprehension(variable, source, _, result):
+                items_from = source if result is None or result == variable else result
+                return self._is_untyped_list(items_from)
+            case tree.Slice(source):
+                return self._is_untyped_list(source)
+            case tree.Binary("+") | tree.Call("reverse" | "tail" | "coalesce"):
+                return any(map(self._is_untyped_list, value.parts()))
         return isinstance(value, Nested | tree.Property | tree.Parameter)
+
+    def _is_map_list(self, value: Expression) -> bool:
+        match value:
+            case Slot(slot):
+                return slot in self._map_lists
+            case tree.Call("collect", [item]):
+                return kind(item, self._info) is Kind.MAP
+        return False
 
     def _read_by(self, part: Expression) -> set[_Resource]:
         if lookup := self._lookup(part):

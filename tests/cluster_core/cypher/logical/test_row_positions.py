@@ -188,11 +188,23 @@ async def test_dynamic_cypher_has_the_order_of_its_input(node, statement):
         assert await value_of(node, VALUES) == [1] + [inner] * 10 + [2]
 
 
-async def test_a_procedure_does_not_move_the_barrier_before_an_untyped_foreach(node):
+@pytest.mark.parametrize(
+    "items",
+    ["CASE WHEN true THEN [c] ELSE [] END", "[m IN [c] | m]", "reverse([c])[0..]", "[c] + [c]"],
+)
+async def test_a_procedure_does_not_move_the_barrier_before_an_untyped_foreach(node, items):
     rows = f"CALL apoc.cypher.run('{HOP} RETURN p, c ORDER BY p.i', {{}}) {YIELDED}"
-    writes = "SET p.v = 1 FOREACH (n IN CASE WHEN true THEN [c] ELSE [] END | SET n.v = 2)"
+    writes = f"SET p.v = 1 FOREACH (n IN {items} | SET n.v = 2)"
     await run_on_new_chain(node, f"{rows} {writes}", 8)
     assert await value_of(node, VALUES) == [1] + [2] * 7
+
+
+@pytest.mark.parametrize("write", ["FOREACH (n IN [c] | SET n.v = 2)", "SET c.v = pair.v"])
+async def test_the_keys_of_collected_maps_cause_no_barrier(node, write):
+    pairs = f"{HOP} WITH * ORDER BY p.i WITH collect({{p: p, c: c, v: 2}}) AS pairs"
+    rows = "UNWIND pairs AS pair WITH pair, pair.p AS p, pair.c AS c"
+    await run_on_new_chain(node, f"{pairs} {rows} SET p.v = 1 {write}", 8)
+    assert await value_of(node, VALUES) == [1] * 7 + [2]
 
 
 @pytest.mark.parametrize(
