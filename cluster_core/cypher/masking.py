@@ -25,7 +25,7 @@ from cluster_core.files.locations import name_of
 __all__ = [
     "REDACTED",
     "masked",
-    "masked_parameter",
+    "masked_passwords",
     "masked_unparsed",
     "masked_value",
     "may_set_password",
@@ -74,7 +74,7 @@ _CREDENTIALS: Final = (
     "api_key",
     "api-key",
 )
-"""How the names of keys and parameters with secrets end."""
+"""How the names of keys with secrets end."""
 _CREDENTIAL_KEY: Final = re.compile(rf"""(?i)(?:{"|".join(_CREDENTIALS)})`?\s*+:\s*+(?=\\*+['"])""")
 _PLUS: Final = re.compile(r"\s*+\+\s*+")
 _NAMESPACED_CALL: Final = re.compile(r"\.\w++`?\s*+\(")
@@ -123,8 +123,9 @@ def masked_value(value: str) -> str:
     return f"{value[: keyword.end()]} {REDACTED}" if keyword and value[keyword.end() :] else value
 
 
-def masked_parameter(name: str, value: str) -> str:
-    return REDACTED if name.casefold().endswith(_CREDENTIALS) else _masked_content(value)
+def masked_passwords(text: str) -> str:
+    """Like :func:`masked`, but keep URLs and keys: programs search a listing for their own text."""
+    return _masked_from(text, _password_offset(text), only_passwords=True)
 
 
 def may_set_password(text: str) -> bool:
@@ -168,9 +169,9 @@ def _blanked(token: re.Match[str]) -> str:
     return REDACTED if kind == "bare" else token[kind] + REDACTED + _CLOSERS[kind]
 
 
-def _masked_from(text: str, offset: int | None) -> str:
+def _masked_from(text: str, offset: int | None, *, only_passwords: bool = False) -> str:
     """Blank the strings and comments from ``offset`` on, and remove the secrets of the others."""
-    credentials = _credential_offsets(text)
+    credentials = set() if only_passwords else _credential_offsets(text)
     if offset is None and not (credentials or "://" in text or may_set_password(text)):
         return text
 
@@ -188,7 +189,7 @@ def _masked_from(text: str, offset: int | None) -> str:
             content = text[start:offset] + REDACTED
         elif kind in ("line", "block") and (keyword := _KEYWORD.search(content)):
             content = content[: keyword.end()] + REDACTED
-        return token[kind] + _masked_content(content) + closer
+        return token[kind] + (content if only_passwords else _masked_content(content)) + closer
 
     return _QUOTED.sub(mask, text)
 

@@ -77,14 +77,16 @@ def test_ordinary_strings_stay(text):
     assert masked(text) == text
 
 
-async def test_a_listing_masks_as_the_logs_do():
-    url = f"https://ada:{'zqxj' * 30}@example.com/a?zqxj"
-    text = f"SHOW TRANSACTIONS /* set password */ YIELD * WHERE '{url}' <> 'kept' RETURN "
-    text += "currentQuery, parameters"
+async def test_a_program_finds_its_transaction_by_text_and_parameters():
+    text = (
+        "SHOW TRANSACTIONS YIELD * WHERE 'https://example.com/a?page=2#b' <> "
+        "apoc.convert.toJson({token: 'the'}) RETURN currentQuery, parameters"
+    )
+    parameters = {"url": "https://example.com/a?page=2", "jobToken": "job-7"}
     async with single_node(ClusterConfig(partition_count=1)) as server:
-        result = await server.execute_cypher(text, {"url": url, "apiKey": "zqxj", "name": "Ada"})
-    parameters = {"url": "https://example.com/a", "apiKey": "******", "name": "Ada"}
-    assert result.rows == [[masked(text), parameters]]
+        assert (await server.execute_cypher(text, parameters)).rows == [[text, parameters]]
+        commented = await server.execute_cypher(f"/* set password zqxj */ {text}")
+    assert commented.rows == [[f"/* set password*******/ {text}", {}]]
 
 
 @pytest.mark.parametrize("mask", [masked, masked_unparsed])

@@ -40,7 +40,7 @@ from cluster_core.coordinator.statements.activity.statistics import StatementTab
 from cluster_core.cypher.masking import (
     REDACTED,
     masked,
-    masked_parameter,
+    masked_passwords,
     masked_value,
     sets_password,
 )
@@ -271,7 +271,7 @@ class Activity:
                 self.id,
                 self.client.username,
                 *self._progress(),
-                _abridged_statement(statement.text),
+                _abridged_statement(statement, masked),
             )
         if self._statement is statement:
             self._statement, self.details = None, ""
@@ -376,7 +376,7 @@ class Activity:
             started_at=self._instant(self._began_s),
             elapsed_ms=self._ms_since(self._began_s),
             statement_id=f"query-{owner._statement_number}" if statement else None,
-            statement=_abridged_statement(statement.text) if statement else None,
+            statement=_abridged_statement(statement, masked_passwords) if statement else None,
             parameters=_shown_parameters(statement) if statement else {},
             statement_started_at=self._instant(owner._statement_began_s) if statement else None,
             statement_elapsed_ms=self._ms_since(owner._statement_began_s) if statement else None,
@@ -433,20 +433,15 @@ def _abridged(text: str, most: int) -> str:
     return text[:most].encode(errors="replace").decode() + "…" * (len(text) > most)
 
 
-def _abridged_statement(text: str) -> str:
-    return _abridged(masked(text[:_MASKED_CHARACTERS_MAX]), STATEMENT_CHARACTERS_MAX)
+def _abridged_statement(statement: Statement, mask: Callable[[str], str]) -> str:
+    return _abridged(mask(statement.text[:_MASKED_CHARACTERS_MAX]), STATEMENT_CHARACTERS_MAX)
 
 
 def _shown_parameters(statement: Statement) -> dict[str, Any]:
     text = statement.text[:_MASKED_CHARACTERS_MAX]
     is_secret = statement.program.requirements.command or sets_password(text)
-    shown = dict(islice(statement.parameters.items(), VALUES_MAX))
-    for name, value in shown.items():
-        if is_secret:
-            shown[name] = REDACTED
-        elif isinstance(value, str):
-            shown[name] = masked_parameter(name, value[:_MASKED_CHARACTERS_MAX])
-    return abridged_map(shown)
+    shown = abridged_map(statement.parameters)
+    return dict.fromkeys(shown, REDACTED) if is_secret else shown
 
 
 def abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
