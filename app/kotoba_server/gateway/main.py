@@ -254,8 +254,8 @@ class Gateway:
             await send({"type": "http.response.body", "body": body})
             self.metrics.observe("refused", scope["method"], status, 0.0)
             return
-        if caller.need is OPEN and (yields := scope.get("yields")):
-            yields()
+        if caller.need is OPEN and (mark_evictable := scope.get("mark_evictable")):
+            mark_evictable()
         await self._admitted(scope, receive, send)
 
     def _is_anonymous(self, caller: Caller) -> bool:

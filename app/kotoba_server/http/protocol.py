@@ -73,11 +73,12 @@ class BoundedHttp(HttpToolsProtocol):
     It adds these keys to the ASGI scope:
 
     - ``certified``: the server name in the sender's certificate, or None.
-    - ``whole``: True if the whole body has already arrived.
-    - ``yields``: call it for a response that needs no authentication; the connection may then be
-      evicted when there are too many.
-    - ``lasts`` (peer stream only): call it after authentication to exempt the stream from limits.
-    - ``pours`` (peer stream only): call it with a sink that receives the rest of the body directly.
+    - ``body_complete``: True if the whole body has already arrived.
+    - ``mark_evictable``: call it for a response that needs no authentication; the connection may
+      then be evicted when there are too many.
+    - ``mark_long_lived`` (peer streams and WebSockets): call it after authentication to exempt the
+      connection from eviction.
+    - ``set_body_sink`` (peer streams): call it with a sink that receives the rest of the body.
     """
 
     _certified: NodeId | None = None
@@ -186,8 +187,8 @@ class BoundedHttp(HttpToolsProtocol):
             "headers": list(request.headers),
             "state": {},
             "certified": self._certified,
-            "yields": self._yield,
-            "whole": True,
+            "mark_evictable": self._mark_evictable,
+            "body_complete": True,
         }
         self.cycle = exchange = Exchange(scope, request.body, self)
         if self._prompt is None or not self._prompt(exchange):
@@ -268,7 +269,7 @@ class BoundedHttp(HttpToolsProtocol):
     def on_message_begin(self) -> None:
         super().on_message_begin()
         self.scope["certified"] = self._certified  # type: ignore[typeddict-unknown-key]
-        self.scope["yields"] = self._yield  # type: ignore[typeddict-unknown-key]
+        self.scope["mark_evictable"] = self._mark_evictable  # type: ignore[typeddict-unknown-key]
         self._in_head = True
         self._sink = None
 
@@ -333,21 +334,21 @@ class BoundedHttp(HttpToolsProtocol):
             return _too_large()
         if self.url.startswith(PEERS):
             if self.url == STREAM:
-                self.scope["lasts"] = self._last  # type: ignore[typeddict-unknown-key]
-                self.scope["pours"] = partial(self._pour, self.scope)  # type: ignore[typeddict-unknown-key]
+                self.scope["mark_long_lived"] = self._mark_long_lived  # type: ignore[typeddict-unknown-key]
+                self.scope["set_body_sink"] = partial(self._set_body_sink, self.scope)  # type: ignore[typeddict-unknown-key]
         elif self.cycle is None and not self._connections.has_slot():
             return Overloaded("All connections of this server are in use")
         return None
 
-    def _last(self) -> None:
+    def _mark_long_lived(self) -> None:
         self._connections.mark_peer_stream(self)
 
-    def _pour(self, scope: object, sink: Callable[[bytes], None]) -> None:
+    def _set_body_sink(self, scope: object, sink: Callable[[bytes], None]) -> None:
         """Bypass ASGI, where each piece waits for a loop iteration and passes six coroutines."""
         if scope is self.scope:  # otherwise the body ended and another request has begun
             self._sink = sink
 
-    def _yield(self) -> None:
+    def _mark_evictable(self) -> None:
         if not self.transport.is_closing():
             self._connections.mark_idle(self)
 
@@ -379,9 +380,9 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
     def waits(self, connections: Connections) -> None:
         self._connections = connections
         self._connections.mark_idle(self)
-        self.scope["lasts"] = self._last  # type: ignore[typeddict-unknown-key]
+        self.scope["mark_long_lived"] = self._mark_long_lived  # type: ignore[typeddict-unknown-key]
 
-    def _last(self) -> None:
+    def _mark_long_lived(self) -> None:
         assert self._connections is not None
         self._connections.mark_busy(self)
 

@@ -374,8 +374,8 @@ class HttpTransport:
         task = asyncio.current_task()
         assert task is not None
         inbound = link.open_inbound(task, _header(scope, PROOF_HEADER))
-        if lasts := scope.get("lasts"):
-            lasts()
+        if mark_long_lived := scope.get("mark_long_lived"):
+            mark_long_lived()
         try:
             await _receive_body(link, inbound, scope, receive)
         except asyncio.CancelledError:
@@ -395,8 +395,8 @@ async def _receive_body(link: PeerLink, inbound: Inbound, scope: Scope, receive:
         take(message["body"])
         if inbound.ended or not message["more_body"]:
             return
-        if pours := scope.get("pours"):
-            pours(take)
+        if set_body_sink := scope.get("set_body_sink"):
+            set_body_sink(take)
 
 
 async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:

@@ -40,9 +40,9 @@ async def application(scope: Scope, receive: Receive, send: Send) -> None:
     """Reads the whole body, then answers; ``/large`` with more than sockets hold, and ``/open`` as
     well, to anybody. Who sends ``proven`` is a peer."""
     if (b"proven", b"yes") in scope["headers"]:
-        scope["lasts"]()
+        scope["mark_long_lived"]()
     if scope["path"] == "/open":
-        scope["yields"]()
+        scope["mark_evictable"]()
     while (message := await receive()).get("more_body"):
         pass
     if message["type"] == "http.disconnect":

@@ -51,8 +51,8 @@ async def serve_socket(
         with access.subscribing(caller.identity):
             if caller.log_entry is not None:
                 caller.log_entry.end()  # at its start, since it may last for weeks
-            if lasts := scope.get("lasts"):
-                lasts()
+            if mark_long_lived := scope.get("mark_long_lived"):
+                mark_long_lived()
             await _while_admitted(app(scope, socket.receive, socket.send), access, caller)
     except ClientGone:
         return

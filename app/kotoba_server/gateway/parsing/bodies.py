@@ -98,7 +98,7 @@ class Bodies:
                 await self._memory.admit("bodies", BODY_COPIES * (declared or 0))
                 receive = _counted(receive, self._reserving(scope))
             body = await read_body(receive, bytes_max, name)
-            if not scope.get("whole"):
+            if not scope.get("body_complete"):
                 self._access.check(caller_of(scope))
         except KotobaError as error:
             self._access.audit.note_refusal(caller_of(scope), error)
