@@ -127,7 +127,8 @@ class CypherExecutor:
         """
         caller, self.options = self.caller, options
         if options.metadata:
-            options.apply_metadata(options.metadata)
+            retention_ms = self._cluster.config.replication.history_retention_ms
+            options.apply_metadata(options.metadata, retention_ms)
             if self.dialect.abridges_metadata:
                 options.metadata = abridged_map(options.metadata)
         if caller.log_entry is not None:

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.hlc import WALL_MS_MAX, last_of_ms, parse_timestamp
+from cluster_core.common.hlc import (
+    WALL_MS_MAX,
+    format_timestamp,
+    last_of_ms,
+    parse_timestamp,
+    rfc3339,
+)
 from cluster_core.common.types import Consistency, IsolationLevel, Timestamp
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import HistoryCollected, InvalidRequest
 from cluster_core.graph.model.temporal import DateTime
 
 if TYPE_CHECKING:
@@ -69,14 +76,18 @@ class TransactionOptions(msgspec.Struct, kw_only=True):
     is_implicit: bool = False
     """The first statement of the explicit transaction may use ``IN TRANSACTIONS``."""
 
-    def apply_metadata(self, metadata: Mapping[str, Any]) -> None:
-        """Take the options for which Neo4j's protocols have no field. Raises InvalidRequest."""
+    def apply_metadata(self, metadata: Mapping[str, Any], retention_ms: int) -> None:
+        """Take the options for which Neo4j's protocols have no field.
+
+        Raises InvalidRequest or HistoryCollected.
+        """
         if ISOLATION_KEY in metadata:
             self.isolation = metadata[ISOLATION_KEY]
             if self.isolation not in ("serializable", "read-committed"):
                 raise _invalid(ISOLATION_KEY, "'serializable' or 'read-committed'")
         if (moment := metadata.get(AS_OF_KEY)) is not None:
             self.as_of, self.read_only = _timestamp_of(moment), True
+            _require_retained(self.as_of, retention_ms)
             self.write_advice = f"a transaction with {AS_OF_KEY} reads the past, and cannot write"
             self.metadata = {**metadata, AS_OF_KEY: str(moment)}  # logs would abridge a datetime
 
@@ -92,6 +103,16 @@ def _timestamp_of(moment: object) -> Timestamp:
         "a datetime with a time zone, an RFC 3339 time such as '2026-11-23T14:36:40Z', or a "
         "timestamp such as '1795444600123.00000'",
     )
+
+
+def _require_retained(as_of: Timestamp, retention_ms: int) -> None:
+    """Until its first garbage collection, a database would read any earlier time as empty."""
+    if as_of < (oldest := last_of_ms(max(time.time_ns() // 1_000_000 - retention_ms, 0))):
+        raise HistoryCollected(
+            f"{AS_OF_KEY} is older than the retained history, which begins at {rfc3339(oldest)} "
+            "(history_retention_ms)",
+            kept_since=format_timestamp(oldest),
+        )
 
 
 def _invalid(key: str, expected: str) -> InvalidRequest:

@@ -9,7 +9,7 @@ from neo4j.exceptions import ClientError
 
 from cluster_core.common.hlc import format_timestamp, wall_of
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.errors import InvalidRequest, NoLeader
+from cluster_core.errors import HistoryCollected, InvalidRequest, NoLeader
 from tests.app.protocols.sessions import V1, Bolt, QueryApi, Refused
 from tests.waiting import eventually
 
@@ -42,6 +42,7 @@ async def test_a_transaction_reads_the_past_or_says_why_it_cannot(protocol, conn
     for moment, statement, reason in (
         (timestamp, "CREATE ()", "reads the past, and cannot write"),
         ("2101-01-01T00:00:00Z", NAMES, "in the future"),
+        ("2001-01-01T00:00:00Z", "RETURN 1", "retained history, which begins at 2"),
         *((value, NAMES, "must be a datetime") for value in ("yesterday", "", 0, [timestamp])),
     ):
         with pytest.raises(Refused, match=reason):
@@ -89,6 +90,8 @@ async def test_an_embedded_transaction_in_the_past_is_read_only(server, past):
 @pytest.mark.full
 async def test_a_time_before_the_history_is_told_where_that_begins(server, past):
     await asyncio.to_thread(eventually, server.cluster.node.router.kept_since, 60)
+    with pytest.raises(HistoryCollected, match="retained history, which begins at 2"):
+        await server.cluster.begin_cypher(as_of=1).run(NAMES)
     async with server.driver("ada") as driver:
         for moment in "2001-01-01T00:00:00Z", datetime(1900, 1, 1, tzinfo=UTC):
             with pytest.raises(ClientError, match="retained history, which begins at 2"):
