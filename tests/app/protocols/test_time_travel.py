@@ -49,6 +49,29 @@ async def test_a_transaction_reads_the_past_or_says_why_it_cannot(protocol, conn
             await (await at(moment)).transact(statement)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("protocol", [Bolt, QueryApi])
+async def test_the_past_is_logged_and_no_kind_of_write_runs_in_it(server, connect, past):
+    await server.administer("GRANT ROLE admin TO ada")
+    timestamp = format_timestamp(past)
+    session = await connect("ada", metadata={"kotoba.as_of": timestamp})
+    writes = (
+        "CALL () { CREATE () } IN TRANSACTIONS",
+        "CALL apoc.cypher.doIt('CREATE ()', {})",
+        "CREATE INDEX FOR (n:Person) ON (n.name)",
+        "CREATE ROLE auditor",
+    )
+    for statement in writes:
+        with pytest.raises(Refused, match="reads the past, and cannot write"):
+            await session.run(statement)
+    await session.run(NAMES)
+    await session.transact(NAMES)
+    session.transaction = session.metadata = None
+    await session.run(NAMES)
+    logged = [(line["query"], line.get("asOf")) for line in server.new_lines() if line["query"]]
+    assert logged == [*((text, timestamp) for text in (*writes, NAMES, NAMES)), (NAMES, None)]
+
+
 async def test_execute_query_retries_at_its_datetime_and_keeps_its_bookmark(
     server, past, monkeypatch
 ):
