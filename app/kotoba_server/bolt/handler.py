@@ -47,10 +47,7 @@ from kotoba_server.bolt.values import (
     revive,
     structure_of,
 )
-from kotoba_server.gateway.access import (
-    Caller,
-    digest_of,
-)
+from kotoba_server.gateway.access import Caller, digest_of
 from kotoba_server.gateway.access.authentication import LoginRevoked, PasswordUnchecked
 from kotoba_server.gateway.access.credentials import Credentials
 from kotoba_server.gateway.access.rate_limits import TokenBucket

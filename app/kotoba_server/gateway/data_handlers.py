@@ -59,11 +59,7 @@ from kotoba_server.gateway.parsing.requests import (
     while_connected,
 )
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import (
-    Draining,
-    HttpResponse,
-    invalid,
-)
+from kotoba_server.gateway.problems import Draining, HttpResponse, invalid
 from kotoba_server.gateway.rendering.arrow_results import ArrowEncoder
 from kotoba_server.gateway.rendering.conditional import unless_cached
 from kotoba_server.gateway.rendering.cypher_results import (

@@ -215,10 +215,8 @@ class CypherExecutor:
     async def run(self, statement: Statement, idempotency_key: str | None = None) -> CypherResult:
         """Authorize a statement, and run it in the open transaction or else in its own."""
         caller, options, program = self.caller, self.options, statement.program
-        database, writes = (
-            program.requirements.database_in(caller.database),
-            program.access != "read",
-        )
+        database = program.requirements.database_in(caller.database)
+        writes = program.access != "read"
         with self._access.authorizing_statement(caller, statement, database):
             if writes and options.read_only:
                 raise WriteInReadMode(
@@ -276,8 +274,7 @@ class CypherExecutor:
                 self.rollback()
                 transaction = self.begin(database)
             transaction.may_move = False
-        if database != transaction.database:
-            needs.require_transaction_on(transaction.database, database)
+        needs.require_transaction_on(transaction.database, database)
         return transaction
 
     def _new_client(self) -> ClientInfo:

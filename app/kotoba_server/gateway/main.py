@@ -24,13 +24,7 @@ from cluster_core.common.scheduling import scheduler
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access import (
-    OPEN,
-    Access,
-    Caller,
-    attach_caller,
-    caller_of,
-)
+from kotoba_server.gateway.access import OPEN, Access, Caller, attach_caller, caller_of
 from kotoba_server.gateway.access.origin_checks import (
     ApplicationCors,
     MemberCors,

@@ -18,10 +18,7 @@ from msgspec.structs import replace
 from cluster_core.columns.files.data_file import CacheFailed, NoRoom
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.explain import encoded_steps, explained, outline_of
-from cluster_core.cypher.fragments import (
-    FragmentAnswer,
-    FragmentRequest,
-)
+from cluster_core.cypher.fragments import FragmentAnswer, FragmentRequest
 from cluster_core.cypher.notifications import UNSTABLE_PAGE
 from cluster_core.cypher.planner.queries import Plan
 from cluster_core.cypher.prepared.engine_choice import EngineChoice

@@ -17,10 +17,7 @@ from cluster_core.common.security.principals import Principal
 from cluster_core.errors import PasswordChangeRequired, Terminated
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
-from kotoba_server.gateway.access.authentication import (
-    Authenticator,
-    PasswordUnchecked,
-)
+from kotoba_server.gateway.access.authentication import Authenticator, PasswordUnchecked
 from kotoba_server.gateway.access.caller import Caller, UsedPrivileges, caller_of
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
 from kotoba_server.gateway.access.roles import (

@@ -17,10 +17,7 @@ from cluster_core.common.security.principals import Principal, TokenRoles
 from cluster_core.errors import KotobaError
 from kotoba_server.client_settings import TOKEN_BYTES_MAX, is_token
 from kotoba_server.gateway.access.caller import Caller
-from kotoba_server.gateway.access.credentials import (
-    AUTHORIZATION_BYTES_MAX,
-    digest_of,
-)
+from kotoba_server.gateway.access.credentials import AUTHORIZATION_BYTES_MAX, digest_of
 from kotoba_server.gateway.access.roles import Need
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Forbidden, TokenExpired, TokenRefused, Unauthorized

@@ -144,10 +144,8 @@ def _first_statement(body: BaseModel | None) -> str | None:
 
 
 def _kept_status(error: KotobaError, exchange: Exchange) -> int | None:
-    if exchange.executor.may_have_committed and isinstance(
-        error, Unreachable
-    ):  # a 503 would invite a second commit
-        return None
+    if exchange.executor.may_have_committed and isinstance(error, Unreachable):
+        return None  # a 503 would invite a second commit
     if isinstance(error, DatabaseNotFound | TransactionNotFound):
         return 404
     is_of_body = error.status != 413 or error.extra.get("name") == "cypher_body_bytes_max"
