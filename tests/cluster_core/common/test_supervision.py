@@ -196,7 +196,10 @@ AWAITED_BY_THEIR_CREATOR = {
 
 def bare_tasks(path):
     """Count the tasks that a module creates outside a TaskGroup."""
-    nodes = list(ast.walk(ast.parse(path.read_text())))
+    source, creators = path.read_text(), ("create_task", "ensure_future")
+    if not any(name in source for name in creators):
+        return 0
+    nodes = list(ast.walk(ast.parse(source)))
     groups = {
         ast.unparse(node.optional_vars)
         for node in nodes
@@ -204,7 +207,7 @@ def bare_tasks(path):
     }
     return sum(
         isinstance(node, ast.Attribute)
-        and node.attr in ("create_task", "ensure_future")
+        and node.attr in creators
         and ast.unparse(node.value) not in groups
         for node in nodes
     )
