@@ -21,6 +21,11 @@ SETUP = (
     "USE shop UNWIND ['Ada', 'Eve'] AS name CREATE (:Person {name: name, salary: 1})",
 )
 
+UNDO_AGAIN = "    undo(run, before, after)\n"
+GRAPH = """
+    MATCH (n) OPTIONAL MATCH (n)-[r]->(m)
+    RETURN n.name, n:Customer, n:Vip, type(r), r.count, m.name ORDER BY n.name"""
+
 
 def test_a_driver_reads_deleted_data_at_any_server(tmp_path):
     port = free_run(3)
@@ -28,9 +33,15 @@ def test_a_driver_reads_deleted_data_at_any_server(tmp_path):
         cluster.start()
         cluster.wait_settled(120)
         ((program, printed),) = programs_of(ROOT / "docs/use/time-travel.md")
-        assert run_program(program, tmp_path, {7687: port}) == printed
+        assert run_program(program + UNDO_AGAIN, tmp_path, {7687: port}) == printed * 2
 
         with GraphDatabase.driver(f"bolt://{HOST}:{port}", auth=("root", PASSWORD)) as driver:
+            assert [record.values() for record in driver.execute_query(GRAPH).records] == [
+                ["Ada", True, True, "REFERRED", None, "Bob"],
+                ["Bob", True, False, "BOUGHT", 2, "Tea"],
+                ["Eve", True, False, "KNOWS", None, "Ada"],
+                ["Tea", False, False, None, None, None],
+            ]
             for statement in SETUP:
                 driver.execute_query(statement)
             (bookmark,) = driver.execute_query_bookmark_manager.get_bookmarks()
