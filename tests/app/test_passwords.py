@@ -114,8 +114,9 @@ async def test_no_change_is_left_out_of_the_audit_log(caplog, monkeypatch):
         assert audited() == [("200", "DROP ROLE a")]
         await http.post("/v1/keys", json={"name": "shop", "role": "reader"}, auth=("", KEY))
         assert audited() == [("201", "/v1/keys")]
-        for schema in "CREATE INDEX FOR (n:A) ON (n.a)", "CALL apoc.schema.assert({}, {})":
-            assert await run(schema, ADA) == [("200", "/v1/cypher")]
+        index = "CREATE INDEX FOR (n:A) ON (n.a)"
+        assert await run(index, ADA) == [("200", index)]
+        assert await run("CALL apoc.schema.assert({}, {})", ADA) == [("200", "/v1/cypher")]
         assert await run(own.format(ADA[1]), ADA) == [
             ("200", "ALTER CURRENT USER SET PASSWORD FROM '******' TO '******'")
         ]

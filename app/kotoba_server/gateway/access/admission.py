@@ -162,10 +162,13 @@ class Access:
         if needs.command:
             given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)
             names = ", ".join(f"${name}={value}" for name, value in given if isinstance(value, str))
-            return self.audit.statement(caller, statement.text, names, writes=writes)
+            return self.audit.statement(
+                caller, statement.text, names, writes=writes, is_command=True
+            )
         if _AUDITED.isdisjoint(needs.privileges):
             return _UNAUDITED
-        return self.audit.statement(caller, writes=writes)
+        text = statement.text if statement.program.access == "schema" else ""
+        return self.audit.statement(caller, text, writes=writes)
 
     def leave(self, caller: Caller) -> None:
         """Release the read slot of a finished request or transaction, and log a data request."""

@@ -74,9 +74,9 @@ class Auditor:
 
     @contextmanager
     def statement(
-        self, caller: Caller, command: str = "", names: str = "", *, writes: bool
+        self, caller: Caller, text: str, names: str = "", *, writes: bool, is_command: bool = False
     ) -> Iterator[None]:
-        """Record the outcome of a Cypher statement, and the text of an administration command."""
+        """Record the outcome of a statement, and the text of a schema or administration command."""
         identity = caller.identity
         status = OutcomeUnknown.status
         try:
@@ -87,8 +87,8 @@ class Auditor:
             raise
         finally:
             # Any user can fail to change its password, and must not flood the log that way.
-            is_harmless = bool(command) and not identity.is_admin and 400 <= status < 500
-            text = masked(_LEADING_COMMENTS.sub("", command))
+            is_harmless = is_command and not identity.is_admin and 400 <= status < 500
+            text = masked(_LEADING_COMMENTS.sub("", text))
             self._log.administered(
                 caller, status, identity, text, names=names, is_change=writes and not is_harmless
             )
