@@ -427,9 +427,11 @@ def _is_large(store: SnapshotStore) -> bool:
 
 
 def _is_wide(store: SnapshotStore) -> bool:
-    """A search of a large label scans little only while the column cache has a value index."""
+    """Two searches scan little, but cover much: one that the column cache's value index serves,
+    and a miss by ``id()``, which counts as a read of every element."""
     tracker = store.snapshot_reader.read_tracker
-    return _is_large(store) or (tracker is not None and tracker.has_read_cache)
+    covers_much = tracker is not None and (tracker.has_read_cache or tracker.has_missed_id)
+    return covers_much or _is_large(store)
 
 
 def _needs_lock(stored: Element, snapshot: Timestamp) -> bool:

@@ -104,7 +104,7 @@ class ReadTracker:
         self.recent: Final[set[_Shape]] = set()
         """The shapes that the current statement has searched."""
         self._deferred: list[Callable[[int], None]] = []
-        self.has_missed_key = False
+        self.has_missed_key = self.has_missed_id = False
         self.has_whole_lists = False
         """False if the only adjacency entries that were read are those between given vertices."""
         self.usage: NodeUsage | None = NO_USAGE

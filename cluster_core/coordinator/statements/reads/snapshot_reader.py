@@ -592,6 +592,7 @@ class SnapshotReader:
                     self.read_tracker.entities(kind, ((one.digest, home) for one in entities))
         if self.read_tracker is not None and not all(found.values()):
             self.read_tracker.search(kind, (), None)  # a read set cannot hold a range of ids
+            self.read_tracker.has_missed_id = True
         return found
 
     # Edges.

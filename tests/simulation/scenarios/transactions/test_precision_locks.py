@@ -64,6 +64,18 @@ def test_a_matching_insert_waits_and_succeeds(schedule, config):
     play(1, schedule, config=config)
 
 
+@pytest.mark.full
+def test_a_miss_by_id_protects_the_other_searches_of_its_transaction():
+    async def scenario(world):
+        await with_users(world)
+        holder = Session(world.nodes[0], integer_ids=True)
+        await holder.run("MATCH (t:Tag) RETURN count(t)")
+        await holder.run("OPTIONAL MATCH (n) WHERE id(n) = 123456789 CREATE (:Audit)")
+        await only_the_match_waits(world, holder, "CREATE (:Tag)", "CREATE (:Audit)")
+
+    play(1, scenario)
+
+
 @pytest.mark.parametrize("search", SEARCHES)
 @pytest.mark.full
 def test_only_an_insert_that_passes_the_conditions_waits(search):
