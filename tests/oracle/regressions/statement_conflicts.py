@@ -145,6 +145,21 @@ def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
     )
 
 
+def _counts_as_the_last_release(suspect: Suspect) -> bool:
+    """0.5.0 counts nothing, as Neo4j never does there. The subject keeps the counters of 0.7.0.
+
+    Example: ``CREATE (n:Person) DELETE n WITH * MATCH (n:Person) RETURN count(*)``, as the action
+    of ``apoc.periodic.iterate``.
+    """
+    if suspect.release != "0.5.0" or suspect.neo4j.answers[0].counters:
+        return False
+    return suspect.has("in iterate", r"(?i)\b(CREATE|MERGE)\b.*\bDELETE\b") and all(
+        run.graph == suspect.neo4j.graph
+        and run.answers[0].counters == suspect.reruns.on_last_release().answers[0].counters
+        for run in suspect.runs
+    )
+
+
 def _counts_only_undone_labels(outcome: Outcome) -> bool:
     counters = outcome.answers[0].counters or {}
     added = counters.get("labels-added")
@@ -159,6 +174,7 @@ _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] 
     "a walk without a seek before FOREACH": (_STORED, _depends_on_neo4js_plan),
     "a statement that the last release accepts": (("accepted",), _succeeds_on_the_last_release),
     "undone labels in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
+    "an undone creation in iterate": (("counters",), _counts_as_the_last_release),
 }
 """Each with the aspects that it covers."""
 
