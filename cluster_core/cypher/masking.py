@@ -18,6 +18,7 @@ The rules need only tokens, so they also hold for the beginning of a long statem
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from cluster_core.files.locations import name_of
@@ -78,6 +79,7 @@ _CREDENTIALS: Final = (
 _CREDENTIAL_KEY: Final = re.compile(rf"""(?i)(?:{"|".join(_CREDENTIALS)})`?\s*+:\s*+(?=\\*+['"])""")
 _PLUS: Final = re.compile(r"\s*+\+\s*+")
 _NAMESPACED_CALL: Final = re.compile(r"\.\w++`?\s*+\(")
+_CALL: Final = re.compile(r"(?i)(?<![\w.])(?:CALL\s++)?([\w.]++)\(")
 _MAY_TAKE_SECRETS: Final = re.compile(r"(?i)\b(?:USER|CALL|OPTIONS)\s|[\w`]\(|\.\w++\s++\(")
 _PASSWORD: Final = re.compile(r"(?<![.$])PASSWORD", re.IGNORECASE)
 _VERSION: Final = r"(?<![\w$.])(?i:CYPHER)\s++\d\d?(?:\.\d\d?)?\b"
@@ -104,17 +106,21 @@ def masked(text: str, *, literals: bool = False) -> str:
     return _masked_from(text, _password_offset(text))
 
 
-def masked_unparsed(text: str, *, literals: bool = False) -> str:
+def masked_unparsed(
+    text: str, *, literals: bool = False, is_defined: Callable[[str], bool] = lambda _: False
+) -> str:
     """Like :func:`masked`, for a text that never ran. Its keywords and quotes may be wrong.
 
     It may call a procedure that only another database has, so any of its strings may be a secret.
+    That does not hold for a call of a name that ``is_defined``.
     """
     text = text[:UNPARSED_CHARACTERS_MAX]
     if keyword := _PASSWORD.search(text):
         text = f"{text[: keyword.end()]} {REDACTED}"
     if literals and (start := _BEFORE_VALUES.match(text)):
         return masked(start[0], literals=True) + (REDACTED if start.end() < len(text) else "")
-    return _without_url_secrets(_masked_from(text, 0 if _MAY_TAKE_SECRETS.search(text) else None))
+    rest = _CALL.sub(lambda call: " " if is_defined(call[1]) else call[0], text)
+    return _without_url_secrets(_masked_from(text, 0 if _MAY_TAKE_SECRETS.search(rest) else None))
 
 
 def masked_value(value: str) -> str:

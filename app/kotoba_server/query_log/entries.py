@@ -122,7 +122,9 @@ class Entry:
     def _write(self, event: str, error: BaseException | None) -> None:
         self._event, caller, query = event, self.caller, self.query
         if self.unparsed is not None:
-            query = masked_unparsed(self.unparsed, literals=self.log.masks_literals)
+            query = masked_unparsed(
+                self.unparsed, literals=self.log.masks_literals, is_defined=_is_defined
+            )
         fields = {
             "time": datetime.now(UTC),
             "event": event,
@@ -150,3 +152,12 @@ class Entry:
 def _code_of(error: BaseException) -> str:
     """A message may quote values, so it is never logged."""
     return error.code if isinstance(error, KotobaError) else "interrupted"
+
+
+def _is_defined(name: str) -> bool:
+    # A server loads the query engine only when it needs it.
+    from cluster_core.cypher.functions import FUNCTIONS
+    from cluster_core.cypher.procedures.registry import ALL_AGGREGATES, GRAPH_FUNCTIONS, PROCEDURES
+
+    functions = (FUNCTIONS, ALL_AGGREGATES, GRAPH_FUNCTIONS)
+    return name in PROCEDURES or any(name.lower() in table for table in functions)

@@ -117,3 +117,11 @@ def test_all_literals_can_be_masked(text, expected):
 @pytest.mark.parametrize("value", ["'O'Brien'", "“Ada”", "{name: Ada", "= Ada L", "12 34"])
 def test_with_masked_literals_an_unparsed_text_ends_before_its_first_value(value):
     assert masked_unparsed(f"MATCH (n1) RETRN {value}", literals=True) == "MATCH (n1) RETRN ******"
+
+
+def test_a_failed_statement_keeps_its_strings_if_all_its_calls_are_defined():
+    is_defined = {"shop.find", "size"}.__contains__
+    text = "CALL shop.find('zqxj') RETURN size('a', 'b')"
+    assert masked_unparsed(text, is_defined=is_defined) == text
+    for secret in (f"{text}, other.size(1)", "CALL shop.find({token: 'zqxj'}) RETRN"):
+        assert "zqxj" not in masked_unparsed(secret, is_defined=is_defined)
