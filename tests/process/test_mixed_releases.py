@@ -415,7 +415,7 @@ async def assert_no_dangling_relationship(urls):
 def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
     """Writers of both releases commit throughout an upgrade that turns on read committed.
 
-    A transaction that begins before the cluster version rises stays serializable, and commits.
+    A serializable transaction that is open during the last restart keeps its snapshot, and commits.
     Afterwards the workload mixes the levels, since its auto-commit statements are serializable.
     """
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
@@ -451,10 +451,11 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
             commit_at(addresses)
             upgrade("node1")
             upgrade("node2")
+            serializable = {"kotoba.isolation": "serializable"}
             with (
-                open_transaction(workload, "node1") as only_commits,
-                open_transaction(workload, "node2") as writes_again,
-                open_transaction(workload, "node1") as reads_again,
+                open_transaction(workload, "node1", **serializable) as only_commits,
+                open_transaction(workload, "node2", **serializable) as writes_again,
+                open_transaction(workload, "node1", **serializable) as reads_again,
             ):
                 assert deposit(only_commits, 1) == deposit(writes_again, 2) == 1
                 counter = read_counter(reads_again)
