@@ -117,10 +117,11 @@ def test_the_quickstart_works_with_containers(shell: Shell) -> None:
 
 def test_an_application_in_another_container_connects(shell: Shell) -> None:
     shell.do(typed_in(DOCUMENT)[0], BUILD_S)
-    bolt, http = re.findall(r"\| `(\w+://node1:\d+)` \|", DOCUMENT.read_text())
+    routed, bolt, http = re.findall(r"`(\w+://node1:\d+)` (?:or|\|)", DOCUMENT.read_text())
     program = (
         "import kotoba_client, kotoba_plugin, neo4j; "
-        f"neo4j.GraphDatabase.driver('{bolt}').execute_query('CREATE (:Stone {{weight: 6 * 7}})'); "
+        f"neo4j.GraphDatabase.driver('{bolt}').execute_query('CREATE (:Stone)'); "
+        f"neo4j.GraphDatabase.driver('{routed}').execute_query('MATCH (s) SET s.weight = 6 * 7'); "
         f"print(kotoba_client.Client('{http}').cypher('MATCH (s) RETURN s.weight').value())"
     )
     run = f"docker run --rm --network {PROJECT}_default --entrypoint python {IMAGE}"
