@@ -107,11 +107,12 @@ def test_a_driver_is_routed_only_to_the_proxy(proxy):
 
 
 def test_a_failed_server_breaks_its_stream_and_another_takes_its_clients(cluster, http):
-    serving = http.get("/v1/status").json()["node_id"]
     unending = f"{LARGE} UNION ALL CALL apoc.util.sleep(600000) RETURN '' AS text"
     with stream(http, unending) as response:
         lines = response.iter_lines()
         assert any(line.startswith('["xxx') for line in lines)
+        running = http.get("/v1/cypher/transactions").json()["transactions"]
+        (serving,) = (entry["server"] for entry in running if entry["statement"] == unending)
         cluster.kill(serving)
         with pytest.raises(httpx.TransportError):
             list(lines)
