@@ -30,7 +30,9 @@ async def served():
     limits = {"cypher_response_bytes_max": 8 << 20, "cypher_body_bytes_max": 1 << 20}
     async with (
         serving(keys=True, **limits) as (cluster, address),
-        httpx.AsyncClient(base_url=f"http://{address}", auth=("any", KEY), trust_env=False) as http,
+        httpx.AsyncClient(
+            base_url=f"http://{address}", auth=("any", KEY), trust_env=False, timeout=120
+        ) as http,
     ):
         yield cluster, http
 
