@@ -232,6 +232,7 @@ async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
     await wire.ask((BEGIN, {"bookmarks": bookmarks, "tx_timeout": 1 << 40, "db": "neo4j"}))
     assert database.calls[-1][1].pop("client").username == "writer"
     assert database.calls[-1][1] == {
+        "as_of": None,
         "read_only": False,
         "consistency": "strong",
         "session": TIMESTAMP,

@@ -149,7 +149,7 @@ async def test_only_a_request_that_needs_no_key_can_be_evicted_while_it_is_serve
 ) -> None:
     made: list[bool] = []
     headers = [(b"authorization", b"Bearer reader")]
-    scope = http_scope("GET", path, headers=headers, yields=lambda: made.append(True))
+    scope = http_scope("GET", path, headers=headers, mark_evictable=lambda: made.append(True))
     await send_http(gateway, scope)
     assert bool(made) is makes_room
 
