@@ -1,4 +1,4 @@
-"""What the audit log and the query log know of a request, in any protocol."""
+"""Request attributes for the audit log and the query log, in any protocol."""
 
 from __future__ import annotations
 

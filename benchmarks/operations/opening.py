@@ -41,7 +41,7 @@ TEST_SERVER: Final = "`kotoba-cluster test`"
 BASELINE: Final = "The baseline's `kotoba-cluster test`"
 
 _READY: Final = "ready in"
-"""What a server prints when it is ready. The programs print it too."""
+"""The line that a ready server prints. The programs print it too."""
 
 
 class Cost(NamedTuple):

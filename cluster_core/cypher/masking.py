@@ -57,7 +57,7 @@ _KEYWORD: Final = re.compile(
     """,
     re.IGNORECASE | re.MULTILINE | re.VERBOSE,
 )
-"""What a password may follow, in any text."""
+"""The keywords that may precede a password, in any text."""
 _COMMAND: Final = re.compile(r"(?i)(?:CREATE|REPLACE|ALTER|CURRENT)\s++USER\b|dbms\.security\.")
 _QUOTE: Final = re.compile(r"""\s*+\\*+['"]""")
 _QUOTED_OR_PASSWORD: Final = re.compile(

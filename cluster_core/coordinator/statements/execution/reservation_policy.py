@@ -61,7 +61,7 @@ class Facts(NamedTuple):
 
 
 class Coverage(Enum):
-    """What is reserved. A search has *missed* if it would find what the statement has created."""
+    """The reserved reads. A search has *missed* if it would find what the statement created."""
 
     NOTHING = auto()
     MERGES = auto()
