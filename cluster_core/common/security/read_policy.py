@@ -20,9 +20,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, Protocol
 
-__all__ = ["ElementPolicy", "ReadPolicy", "ReadRule"]
+__all__ = ["ElementPolicy", "ReadPolicy", "ReadRule", "Scope"]
 
 
 class ReadRule(NamedTuple):
@@ -72,14 +72,22 @@ class ReadPolicy:
         )
 
 
-class _Scope(NamedTuple):
+class _Rule(Protocol):
+    @property
+    def is_denial(self) -> bool: ...
+
+    @property
+    def name(self) -> str | None: ...
+
+
+class Scope(NamedTuple):
     """The labels or types on which one action is granted, and denied."""
 
     granted: frozenset[str | None]
     denied: frozenset[str | None]
 
     @classmethod
-    def of(cls, rules: Collection[ReadRule]) -> _Scope:
+    def of(cls, rules: Collection[_Rule]) -> Scope:
         granted = frozenset(rule.name for rule in rules if not rule.is_denial)
         return cls(granted, frozenset(rule.name for rule in rules if rule.is_denial))
 
@@ -109,8 +117,8 @@ class ElementPolicy:
                 by_key.setdefault(rule.key, []).append(rule)
         self.depends_on_names = any(rule.name is not None for rule in own)
         self._has_one_name = of == "edges"
-        self._traverse = _Scope.of([rule for rule in own if rule.action == "traverse"])
-        self._read = {key: _Scope.of(named + by_key[None]) for key, named in by_key.items()}
+        self._traverse = Scope.of([rule for rule in own if rule.action == "traverse"])
+        self._read = {key: Scope.of(named + by_key[None]) for key, named in by_key.items()}
 
     def shows(self, names: Collection[str]) -> bool:
         return self._traverse.allows(names)
@@ -134,9 +142,9 @@ class ElementPolicy:
     def shows_key_of_matches(self, searched: Collection[str], key: str) -> bool | None:
         """Answer for the visible matches, which have no label on which traversal is denied."""
         granted, denied = self._read.get(key, self._read[None])
-        return self._for_matches(_Scope(granted, denied - self._traverse.denied), searched)
+        return self._for_matches(Scope(granted, denied - self._traverse.denied), searched)
 
-    def _for_matches(self, scope: _Scope, searched: Collection[str]) -> bool | None:
+    def _for_matches(self, scope: Scope, searched: Collection[str]) -> bool | None:
         if self._has_one_name and searched:
             return scope.allows(searched)
         return scope.allows_supersets(searched)
