@@ -10,6 +10,15 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+ACTION_RULES: Final = 13
+"""``UserRole.action_rules``, which an older server would ignore and drop."""
+
+ALIASES: Final = 13
+"""Database aliases. An older leader would drop their targets, or reuse their names."""
+
+CLONES: Final = 13
+"""A restore whose source is a live database of the same cluster."""
+
 READ_COMMITTED: Final = 12
 """A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
 

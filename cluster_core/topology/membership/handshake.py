@@ -29,7 +29,7 @@ __all__ = ["FIRST_CLUSTER_VERSION", "SESSION_BYTES", "SPOKEN", "Welcome", "judge
 SESSION_BYTES: Final = 16
 
 
-SPOKEN: Final = Protocols(7, 12)
+SPOKEN: Final = Protocols(7, 13)
 """The supported peer protocol versions. The version rises when an older release would fail to
 understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 
@@ -37,7 +37,7 @@ understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 - 5: read sets in intents, which version 4 would ignore, and temporal values, which it cannot read.
 - 6: SST files in log entries. Version 5 would skip them and miss restored data.
 - 7: columnar key batches in a restore, which version 6 cannot read.
-- 8 to 12: the features listed in ``common/versioning/versions.py``.
+- 8 to 13: the features listed in ``common/versioning/versions.py``.
 """
 
 FIRST_CLUSTER_VERSION: Final = 7

@@ -16,8 +16,8 @@ from tests.simulation.schedules.members import serves
 from tests.simulation.schedules.steps import settle
 from tests.simulation.schedules.upgrades import PATIENCE_S, restart_with, versions
 
-CLUSTER_VERSIONS: Final = {"0.2": 7, "0.3": 8, "0.4": 9, "0.5": 10, "0.6": 11, "0.7": 12}
-CURRENT: Final = "0.7"
+CLUSTER_VERSIONS: Final = {"0.2": 7, "0.3": 8, "0.4": 9, "0.5": 10, "0.6": 11, "0.7": 12, "0.8": 13}
+CURRENT: Final = "0.8"
 RAISE: Final = "ALTER DBMS SET COMPATIBILITY LEVEL '0.5'"
 CREATE_USER: Final = "CREATE USER ada IF NOT EXISTS SET PASSWORD 'long enough'"
 

@@ -49,6 +49,8 @@ def test_refusals_last_until_the_level_is_raised() -> None:
         ("0.6", ("0.5", "enterprise")),
         ("0.4 0.6 0.7", ("0.4", "community")),
         ("0.7", ("0.5", "enterprise")),
+        ("0.4 0.7 0.8", ("0.4", "community")),
+        ("0.8", ("0.5", "enterprise")),
     ],
 )
 def test_a_cluster_keeps_the_behaviour_that_it_had(releases, expected) -> None:
