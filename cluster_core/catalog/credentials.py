@@ -17,12 +17,14 @@ from cluster_core.common.security.principals import (
     Privilege,
 )
 from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.versioning import versions
 
 __all__ = [
     "ADMIN",
     "ALL_USERS",
     "BUILT_IN_ROLES",
     "DATABASE_PATTERN",
+    "DBMS",
     "ELEMENTS",
     "HOME_DATABASE",
     "KEYS_MAX",
@@ -33,6 +35,7 @@ __all__ = [
     "USERS_MAX",
     "Accounts",
     "Action",
+    "ActionRule",
     "ApiKey",
     "Credentials",
     "Elements",
@@ -58,6 +61,9 @@ DATABASE_PATTERN: Final = r"^[a-z0-9][a-z0-9._-]{0,62}\Z"
 
 HOME_DATABASE: Final = "<home>"
 """In a grant, the home database of each user that has the role."""
+
+DBMS: Final = "<dbms>"
+"""The database of a rule that concerns the whole cluster. No copy of a database inherits it."""
 
 ADMIN: Final = "admin"
 PUBLIC: Final = "PUBLIC"
@@ -134,20 +140,38 @@ class Rule(msgspec.Struct, array_like=True, frozen=True, order=True):
     key: str = ""
 
 
+class ActionRule(msgspec.Struct, array_like=True, frozen=True, order=True):
+    """A grant or denial that neither :class:`Grant` nor :class:`Rule` can express.
+
+    Its fields extend those of :class:`Rule`, and its actions are disjoint from :data:`Action`.
+    """
+
+    database: _Name
+    """As in :class:`Grant`, or ``DBMS``."""
+    is_denial: bool
+    action: _Name
+    of: Literal[Elements, ""] = ""
+    name: str = ""
+    key: str = ""
+
+
 class UserRole(msgspec.Struct, array_like=True, frozen=True):
     name: Annotated[str, Meta(pattern=ROLE_NAME_PATTERN)]
     grants: tuple[Grant, ...] = ()
     rules: tuple[Rule, ...] = ()
     impersonates: tuple[str, ...] = ()
     """The uids of users, so that no later namesake is covered, or ``ALL_USERS``."""
+    action_rules: tuple[ActionRule, ...] = ()
 
-    def changed(self, privileges: Iterable[Grant | Rule], *, revokes: bool = False) -> UserRole:
+    def changed(
+        self, privileges: Iterable[Grant | Rule | ActionRule], *, revokes: bool = False
+    ) -> UserRole:
         """Return this role with ``privileges``, or without them.
 
         ``MATCH {*}`` on all nodes and all relationships is stored as the grant ``read``, which
         every release knows. Either half can be granted and revoked alone.
         """
-        held, given = _halved((*self.grants, *self.rules)), _halved(privileges)
+        held, given = _halved((*self.grants, *self.rules, *self.action_rules)), _halved(privileges)
         held = held - given if revokes else held | given
         for database in {privilege.database for privilege in held}:
             if (halves := _halves_of_read(database)) <= held:
@@ -155,15 +179,16 @@ class UserRole(msgspec.Struct, array_like=True, frozen=True):
                 held.add(Grant(database, "read"))
         grants = sorted(grant for grant in held if isinstance(grant, Grant))
         rules = sorted(rule for rule in held if isinstance(rule, Rule))
-        return replace(self, grants=tuple(grants), rules=tuple(rules))
+        actions = sorted(rule for rule in held if isinstance(rule, ActionRule))
+        return replace(self, grants=tuple(grants), rules=tuple(rules), action_rules=tuple(actions))
 
 
-def _halves_of_read(database: str) -> set[Grant | Rule]:
+def _halves_of_read(database: str) -> set[Grant | Rule | ActionRule]:
     return {Rule(database, False, "match", of) for of in ELEMENTS}
 
 
-def _halved(privileges: Iterable[Grant | Rule]) -> set[Grant | Rule]:
-    result: set[Grant | Rule] = set()
+def _halved(privileges: Iterable[Grant | Rule | ActionRule]) -> set[Grant | Rule | ActionRule]:
+    result: set[Grant | Rule | ActionRule] = set()
     for held in privileges:
         is_read = isinstance(held, Grant) and held.privilege == "read"
         result |= _halves_of_read(held.database) if is_read else {held}
@@ -200,9 +225,12 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
 
     @property
-    def has_rules(self) -> bool:
-        """True if a role has fields that releases before cluster version 12 silently ignore."""
-        return any(role.rules or role.impersonates for role in self.roles)
+    def needed_version(self) -> int:
+        """The cluster version below which a server would silently ignore a role's field, or 0."""
+        if any(role.action_rules for role in self.roles):
+            return versions.ACTION_RULES
+        has_rules = any(role.rules or role.impersonates for role in self.roles)
+        return versions.ROLE_RULES if has_rules else 0
 
     def user_names(self) -> dict[str, str]:
         """Return the name of each user by its uid."""
@@ -221,6 +249,9 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
                 role,
                 grants=tuple(grant for grant in role.grants if grant.database != name),
                 rules=tuple(rule for rule in role.rules if rule.is_denial or rule.database != name),
+                action_rules=tuple(
+                    rule for rule in role.action_rules if rule.is_denial or rule.database != name
+                ),
             )
             for role in self.roles
         )

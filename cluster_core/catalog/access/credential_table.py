@@ -274,9 +274,8 @@ class CredentialTable:
                     swap = _Swap(
                         swap.version, replace(swap.accounts, users=()), swap.accounts.users
                     )
-                if swap.accounts.has_rules and not before.accounts.has_rules:
-                    feature = "DENY, IMPERSONATE or a privilege on a part of a graph"
-                    versions.require_version(self._cluster_version(), versions.ROLE_RULES, feature)
+                if (needed := swap.accounts.needed_version) > before.accounts.needed_version:
+                    versions.require_version(self._cluster_version(), needed, "this privilege")
                 if (table := await self._meta.ask(_SWAP, swap, deadline)) is not None:
                     self.learn(table)
                     return True

@@ -8,11 +8,20 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from typing import get_args
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
-from cluster_core.catalog.credentials import ADMIN, HOME_DATABASE, PUBLIC, Accounts, Rule
+from cluster_core.catalog.credentials import (
+    ADMIN,
+    HOME_DATABASE,
+    PUBLIC,
+    Accounts,
+    Action,
+    ActionRule,
+    Rule,
+)
 from cluster_core.common.security.principals import ALL_DATABASES, DEFAULT_HOME
 
 __all__ = ["Denial", "denials_for_copy", "denials_in", "lost_memberships", "missing_in", "united"]
@@ -20,7 +29,13 @@ __all__ = ["Denial", "denials_for_copy", "denials_in", "lost_memberships", "miss
 
 class Denial(msgspec.Struct, array_like=True, frozen=True, order=True):
     role: str
-    rule: Rule
+    rule: ActionRule
+    """A read rule has the same encoding, so this field holds both kinds."""
+
+    @property
+    def privilege(self) -> Rule | ActionRule:
+        """The rule in the form that its role stores."""
+        return Rule(*astuple(self.rule)) if self.rule.action in get_args(Action) else self.rule
 
     def on(self, database: str) -> Denial:
         return Denial(self.role, replace(self.rule, database=database))
@@ -28,7 +43,10 @@ class Denial(msgspec.Struct, array_like=True, frozen=True, order=True):
 
 def denials_in(accounts: Accounts) -> set[Denial]:
     return {
-        Denial(role.name, rule) for role in accounts.roles for rule in role.rules if rule.is_denial
+        Denial(role.name, ActionRule(*astuple(rule)))
+        for role in accounts.roles
+        for rule in role.rules + role.action_rules
+        if rule.is_denial
     }
 
 
@@ -58,9 +76,9 @@ def missing_in(accounts: Accounts, denials: Iterable[Denial]) -> list[Denial]:
 
 def united(accounts: Accounts, denials: Iterable[Denial]) -> Accounts:
     """Add ``denials`` to their roles. A role that does not exist has no member to restrict."""
-    added: defaultdict[str, list[Rule]] = defaultdict(list)
+    added: defaultdict[str, list[Rule | ActionRule]] = defaultdict(list)
     for denial in missing_in(accounts, denials):
-        added[denial.role].append(denial.rule)
+        added[denial.role].append(denial.privilege)
     known, roles = accounts.roles_by_name(), {role.name: role for role in accounts.roles}
     roles |= {name: known[name].changed(rules) for name, rules in added.items() if name in known}
     return replace(accounts, roles=tuple(roles.values()))

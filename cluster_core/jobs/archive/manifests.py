@@ -8,8 +8,8 @@ A backup of ``neo4j`` alone has format 1. Any other has format 2, which earlier 
 consists of *parts*. A part is a full backup or an increment of one database. A database that is new
 to a chain has two parts in one increment: its earliest state, and the changes since.
 
-A backup in which a role has rules, if only in the history, has format 3. Its layout is that of
-format 2. Releases that would ignore the denials refuse it.
+A backup in which a role has rules, if only in the history, has format 3, or 4 for those of
+cluster version 13. Their layout is that of format 2. Releases that would ignore a rule refuse it.
 
 Outside the history, timestamps, CIDs and hashes are text in the files, and numbers or bytes in
 memory.
@@ -24,12 +24,12 @@ import msgspec
 from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import astuple, replace
 
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, User, UserRole
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versioning import levels
+from cluster_core.common.versioning import levels, versions
 from cluster_core.errors import BackupDamaged, InvalidRequest
 from cluster_core.graph.indexes.definitions import ExpiryMs, SearchSchema
 from cluster_core.graph.indexes.kinds import kind_named
@@ -56,8 +56,8 @@ __all__ = [
 MANIFEST_BYTES_MAX: Final = 32 << 20
 """Enough for half a million segments, or more than two billion rows."""
 
-FORMAT_WITH_PARTS: Final = 2
-FORMAT_WITH_RULES: Final = 3
+_FORMATS_WITH_PARTS: Final = {0: 2, versions.ROLE_RULES: 3, versions.ACTION_RULES: 4}
+"""The format for each value of :attr:`Manifest.needed_version`."""
 
 CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 
@@ -176,11 +176,11 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return self.recorded_level or implied
 
     @property
-    def has_rules(self) -> bool:
+    def needed_version(self) -> int:
+        """The cluster version below which a restore would silently ignore a part, or 0."""
         changes = self.history.credentials if self.history else ()
-        return self.accounts.has_rules or any(
-            change.replaced.accounts.has_rules for change in changes
-        )
+        states = self.accounts, *(change.replaced.accounts for change in changes)
+        return max(accounts.needed_version for accounts in states)
 
     @property
     def contents(self) -> tuple[Manifest, ...]:
@@ -294,7 +294,7 @@ def encode_job(span: Span) -> bytes:
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Encode ``backup.json``."""
-    if manifest.parts or manifest.has_rules:
+    if manifest.parts or manifest.needed_version:
         return _encode_with_parts(manifest)
     backup = _ManifestFile(
         FORMAT,
@@ -330,7 +330,7 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
         for part in manifest.contents
     ]
     span = manifest.span
-    format_ = FORMAT_WITH_RULES if manifest.has_rules else FORMAT_WITH_PARTS
+    format_ = _FORMATS_WITH_PARTS[manifest.needed_version]
     backup = _FileWithParts(
         format_, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
@@ -377,10 +377,10 @@ def decode_manifest(content: bytes) -> Manifest:
     try:
         if format_ == FORMAT:
             manifest = _decode_plain(_read(content, _ManifestFile))
-        elif format_ in (FORMAT_WITH_PARTS, FORMAT_WITH_RULES):
+        elif format_ in _FORMATS_WITH_PARTS.values():
             manifest = _decode_with_parts(_read(content, _FileWithParts))
         else:
-            known = f"this program reads {FORMAT} to {FORMAT_WITH_RULES}"
+            known = f"this program reads {FORMAT} to {max(_FORMATS_WITH_PARTS.values())}"
             raise BackupDamaged(f"backup.json has format {format_}, and {known}")
         for key in manifest.api_keys:
             parse_timestamp(key.created_at, where="created_at")
@@ -465,19 +465,19 @@ def _seal_with_parts(backup: _FileWithParts) -> str:
 
 
 def _as_sealed(accounts: Accounts) -> Accounts:
-    """Return a value that is encoded as earlier releases encode these accounts.
+    """Return a value that is encoded as the oldest release that reads these accounts would."""
+    users, roles = accounts.users, accounts.roles
+    match accounts.needed_version:
+        case 0:
+            return replace(accounts, users=_cut(users, "uid"), roles=_cut(roles, "rules"))
+        case versions.ROLE_RULES:
+            return replace(accounts, roles=_cut(roles, "action_rules"))
+    return accounts
 
-    They read no manifest with rules, so its hash covers everything.
-    """
-    if accounts.has_rules:
-        return accounts
-    user_width = User.__struct_fields__.index("uid")
-    role_width = UserRole.__struct_fields__.index("rules")
-    return replace(
-        accounts,
-        users=tuple(astuple(user)[:user_width] for user in accounts.users),
-        roles=tuple(astuple(role)[:role_width] for role in accounts.roles),
-    )
+
+def _cut(entries: Sequence[msgspec.Struct], field: str) -> tuple[tuple[Any, ...], ...]:
+    """Return each entry's values before ``field``."""
+    return tuple(astuple(entry)[: entry.__struct_fields__.index(field)] for entry in entries)
 
 
 def _seal_of_field(value: object) -> str | UnsetType:

@@ -12,13 +12,14 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from cluster_core.catalog.access.denials import Denial
-from cluster_core.catalog.access.privilege_forms import Form, form_of_rule, forms_of
+from cluster_core.catalog.access.privilege_forms import Form, forms_of
 from cluster_core.catalog.credentials import (
     BUILT_IN_ROLES,
     Accounts,
     ApiKey,
     Credentials,
     User,
+    UserRole,
 )
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
@@ -120,7 +121,8 @@ def of_denials(
     """List the denials and the memberships in their roles that ``accounts`` lacks."""
     roles = accounts.roles_by_name()
     for denial in missing:
-        fact = _privilege(form_of_rule(denial.rule), denial.role)
+        holder = UserRole(denial.role).changed([denial.privilege])
+        fact = _privilege(next(forms_of(holder, accounts.user_names())), denial.role)
         if denial.role in roles:
             yield RestoreNote(f"{fact.subject} is added, to protect the restored data", fact.remove)
         else:

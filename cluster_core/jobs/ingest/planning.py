@@ -32,7 +32,7 @@ from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
-from cluster_core.common.versioning.versions import DATABASES, ROLE_RULES, require_version
+from cluster_core.common.versioning.versions import DATABASES, require_version
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, TooLarge, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -187,7 +187,7 @@ class RestorePlanner:
         needed = {denial for source in sources for denial in select(source)}
         if not needed:
             return (), []
-        self._require_rules()
+        self._require_rules(max(source.needed_version for source in sources))
         accounts = restored.overlaid(self._own_credentials()).accounts
         missing = missing_in(accounts, needed)
         if missing and size_of(united(accounts, missing)) > ACCOUNTS_BYTES_MAX:
@@ -199,9 +199,8 @@ class RestorePlanner:
         lost = {pair for source in sources for pair in lost_memberships(source, accounts, needed)}
         return tuple(missing), list(notes.of_denials(missing, sorted(lost), accounts))
 
-    def _require_rules(self) -> None:
-        feature = "a backup with denials, IMPERSONATE or privileges on parts of a graph"
-        require_version(self._cluster_version(), ROLE_RULES, feature)
+    def _require_rules(self, needed_version: int) -> None:
+        require_version(self._cluster_version(), needed_version, "a backup with these privileges")
 
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
@@ -255,8 +254,7 @@ class RestorePlanner:
         chain = await repository.chain(request.cluster, request.as_of, database=database)
         if any(backup.parts or backup.stored_in for backup in chain.backups):
             require_version(self._cluster_version(), DATABASES, "a backup of several databases")
-        if any(backup.has_rules for backup in chain.backups):
-            self._require_rules()
+        self._require_rules(max(backup.needed_version for backup in chain.backups))
         await self._until_time_is_known()
         if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
             raise InvalidRequest(

@@ -22,7 +22,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import ACCOUNTS, REPARTITIONING, ROLE_RULES
+from cluster_core.common.versioning.versions import ACCOUNTS, ACTION_RULES, REPARTITIONING
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
@@ -45,11 +45,6 @@ from cluster_core.replication.messaging.methods import RAW, Method
 
 __all__ = ["Primary", "pin_of"]
 
-
-_IGNORES_RULES: Final = (
-    "the standby would ignore the primary's denials, IMPERSONATE and privileges on parts of a "
-    f"graph: upgrade all its servers, so that it reaches cluster version {ROLE_RULES}"
-)
 
 _CHANGE: Final = Method("follow.asked", RAW, StandbyState)
 
@@ -124,7 +119,9 @@ class Primary:
                 # The state is read after the listing has caught up, and in the same turn.
                 fence = StandbyState(fenced_at=self._standby_states.applied().fenced_at)
                 roles = (await self._credentials.read(deadline)).accounts.roles
-                with_rules = Accounts(roles=tuple(role for role in roles if role.rules))
+                with_rules = Accounts(
+                    roles=tuple(role for role in roles if role.rules or role.action_rules)
+                )
                 answer = replace(answer, databases=listed, standby_state=fence, accounts=with_rules)
             case "end":
                 with suppress(NotFound):
@@ -132,7 +129,7 @@ class Primary:
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
-        if answer.pages and asked.cluster_version < ROLE_RULES:
+        if answer.pages and asked.cluster_version < ACTION_RULES:
             # After the data was read, so that nothing written after a denial is sent.
             _require_rules_known(asked, (await self._credentials.read(deadline)).accounts)
         return encode(replace(answer, now=self._clock.now(), level=self._compatibility.level()))
@@ -285,7 +282,7 @@ class Primary:
 
     async def _loss_in_switchover(self, asked: StandbyRequest) -> str:
         """As a standby, this cluster would drop what its new primary lacks. Empty if nothing."""
-        if asked.cluster_version >= ROLE_RULES:
+        if asked.cluster_version >= ACTION_RULES:
             return ""
         accounts = (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts
         if asked.cluster_version < ACCOUNTS and accounts != NO_ACCOUNTS:
@@ -293,7 +290,7 @@ class Primary:
                 "the primary's users, roles and limited keys would be lost; "
                 "upgrade the standby first"
             )
-        return _IGNORES_RULES if accounts.has_rules else ""
+        return _ignored_rules(asked, accounts)
 
     def _handed_over(
         self,
@@ -321,8 +318,18 @@ class Primary:
 
 
 def _require_rules_known(asked: StandbyRequest, accounts: Accounts) -> None:
-    if asked.cluster_version < ROLE_RULES and accounts.has_rules:
-        raise InvalidRequest(_IGNORES_RULES)
+    if problem := _ignored_rules(asked, accounts):
+        raise InvalidRequest(problem)
+
+
+def _ignored_rules(asked: StandbyRequest, accounts: Accounts) -> str:
+    """Return why the standby is too old for ``accounts``, or an empty string."""
+    if asked.cluster_version >= (needed := accounts.needed_version):
+        return ""
+    return (
+        "the standby would ignore some of the primary's privileges: "
+        f"upgrade all its servers, so that it reaches cluster version {needed}"
+    )
 
 
 def _fenced(

@@ -120,9 +120,9 @@ def test_expiry_keeps_required_and_in_progress_backups(kotoba: Kotoba, target: P
 
 
 def test_nothing_expires_while_a_backup_is_unreadable(kotoba: Kotoba, target: Path) -> None:
-    (folder(target, 20, 10) / "backup.json").write_text('{"format": 4}')
+    (folder(target, 20, 10) / "backup.json").write_text('{"format": 5}')
     code, said = kotoba("backups", target, "--expire", "1d")
-    assert (code, "has format 4, and this program reads 1 to 3" in said) == (1, True)
+    assert (code, "has format 5, and this program reads 1 to 4" in said) == (1, True)
 
 
 @pytest.mark.parametrize(

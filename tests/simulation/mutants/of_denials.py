@@ -56,17 +56,18 @@ def prefers_a_user_without_its_denials(patch: pytest.MonkeyPatch) -> None:
 
 def stores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
     """``DENY`` works at any cluster version."""
-    patch.setattr(versions, "ROLE_RULES", 0)
+    patch.setattr(versions, "require_version", lambda current, needed, feature: None)
 
 
 def restores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
     """A backup with rules is restored at any cluster version."""
-    patch.setattr(planning, "ROLE_RULES", 0)
+    patch.setattr(planning.RestorePlanner, "_require_rules", lambda self, needed_version: None)
 
 
 def backs_up_rules_in_an_old_format(patch: pytest.MonkeyPatch) -> None:
     """Rules in a manifest's history do not raise its format."""
-    patch.setattr(manifests.Manifest, "has_rules", property(lambda self: self.accounts.has_rules))
+    of_accounts = property(lambda self: self.accounts.needed_version)
+    patch.setattr(manifests.Manifest, "needed_version", of_accounts)
 
 
 def seals_the_new_fields_of_roles(patch: pytest.MonkeyPatch) -> None:
@@ -79,7 +80,7 @@ def seals_the_new_fields_of_roles(patch: pytest.MonkeyPatch) -> None:
 
 def sends_rules_to_an_older_standby(patch: pytest.MonkeyPatch) -> None:
     """A primary with rules serves a standby of any cluster version."""
-    patch.setattr(primary, "ROLE_RULES", 0)
+    patch.setattr(primary, "_ignored_rules", lambda asked, accounts: "")
 
 
 def mirrors_a_clone_before_its_denials(patch: pytest.MonkeyPatch) -> None:

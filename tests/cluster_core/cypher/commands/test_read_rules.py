@@ -96,7 +96,7 @@ async def test_half_of_a_whole_grant_is_revoked_and_granted(node):
     assert (policy.nodes.shows([]), policy.edges.shows(["A"])) == (True, False)
     await run(node, "GRANT MATCH {*} ON GRAPH * RELATIONSHIPS * TO reader")
     assert await commands(node, "reader") == before
-    assert not principals(node).credentials.accounts.has_rules
+    assert not principals(node).credentials.accounts.needed_version
 
 
 async def test_a_denial_leaves_only_access_in_its_database_and_warns(node):
@@ -206,7 +206,7 @@ async def test_impersonation_follows_a_renamed_user_and_no_namesake(node):
     assert principals(node).impersonated(ada, "bob") is None
     await run(node, f"CREATE OR REPLACE USER rob {PASSWORD}")
     assert principals(node).impersonated(ada, "rob") is None
-    assert not principals(node).credentials.accounts.has_rules
+    assert not principals(node).credentials.accounts.needed_version
 
 
 async def test_impersonation_needs_a_current_grant_and_an_ordinary_target(node):
