@@ -13,6 +13,7 @@ import orjson
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
 from kotoba_client.database_paths import path_in
 from kotoba_client.routing import ANSWER_S_MAX
+from kotoba_server.client_settings import is_token
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import addressed, cluster_program, database
@@ -128,13 +129,14 @@ def failure_line(error: KotobaError) -> str:
 
 
 def _advice(code: str, detail: str) -> str:
+    # Only the detail of a refusal names the missing privilege and its database.
     lacks_default = "access on database neo4j," in detail.lower().replace("`", "")
     if code == "forbidden" and lacks_default and database() is None:
         advice = "; choose another with --database NAME, also if that is your home database"
         return "" if "--database" in detail else advice
     if code in ("unauthorized", "forbidden") and "user" in credentials():
         return ""  # the hints are about keys
-    if code == "forbidden" and ("user '" in detail or "your user" in detail):
+    if code == "forbidden" and is_token(credentials().get("api_key", "")):
         return ""  # a token's user has been refused, and a key would bypass its denials
     if code == "no_leader":
         return f"; who is missing: {cluster_program()} members"

@@ -7,13 +7,15 @@ from kotoba_server.connection import single_request
 
 
 @pytest.mark.parametrize(
-    ("detail", "advises_key"),
+    ("credentials", "advises_key"),
     [
-        ("This request requires the role admin; your API key has the role reader", True),
-        ("This request is closed to user 'ann', who may read only a part of a database", False),
+        ({"api_key": "k" * 32}, True),
+        ({"api_key": "eyJhbGciOiJSUzI1NiJ9.e30.c2ln"}, False),
+        ({"user": "ann", "password": "a password"}, False),
     ],
+    ids=["key", "token", "password"],
 )
-def test_only_the_holder_of_a_key_is_advised_to_get_another(detail, advises_key, monkeypatch):
-    monkeypatch.setattr(single_request, "credentials", dict)
-    problem = Problem(type="", title="", status=403, detail=detail, code="forbidden")
+def test_only_the_holder_of_a_key_is_advised_to_get_another(credentials, advises_key, monkeypatch):
+    monkeypatch.setattr(single_request, "credentials", lambda: credentials)
+    problem = Problem(type="", title="", status=403, detail="Permission denied", code="forbidden")
     assert ("keys create" in single_request.failure_line(ProblemError(problem))) == advises_key
