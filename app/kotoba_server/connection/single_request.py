@@ -146,8 +146,11 @@ def _advice(code: str, detail: str) -> str:
 
 
 def _unreachable(url: str, why: Exception) -> str:
-    if "CERTIFICATE_VERIFY_FAILED" in str(why):
-        reason = str(why).partition("verify failed: ")[2].partition(" (_ssl")[0]
+    cause: BaseException | None = why
+    while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
+        cause = cause.__cause__ or cause.__context__
+    if cause is not None:
+        reason = cause.verify_message
         return f"the certificate of {url} is not trusted: {reason}; --tls-ca names its authority"
     reason = re.sub(r"^\[Errno -?\d+\] ", "", str(why)) or type(why).__name__
     asked = isinstance(why, httpx.TimeoutException)
