@@ -20,7 +20,8 @@ __all__ = ["change", "give_up", "keep", "list_members", "remove"]
 _POLL_S: Final = 0.5
 
 SAID_WHEN_REMOVED: Final = "was removed from its cluster"
-"""Part of the error with which a removed server refuses all requests."""
+"""Part of the error with which a removed server refuses all requests. Its code is that of a
+server that is still joining, and released servers send no field that tells the two apart."""
 
 Member = dict[str, Any]
 

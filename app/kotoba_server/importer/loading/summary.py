@@ -129,6 +129,7 @@ def _advice(outcome: Outcome) -> Iterable[str]:
             "those nodes, add --update. If they are different nodes, give each file its own ID "
             "space, as in :ID(Person)."
         )
+    # The code unknown_key, which state files store, also stands for a null end and a failed node.
     details = (error.detail for cause in outcome.causes for error in cause.examples)
     if not any(detail.startswith("no node has the ID") for detail in details):
         return
