@@ -55,7 +55,6 @@ from kotoba_server.gateway.databases import has_graph
 from kotoba_server.gateway.executor import BOLT, CypherExecutor, Interrupted
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
-from kotoba_server.gateway.neo4j.errors import reports_client_timeout
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import Draining, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
@@ -494,12 +493,11 @@ class BoltHandler:
         if is_ignored and not is_final:
             self.out += IGNORED
         else:
-            timeout_ms = self._executor.options.timeout_ms
             metadata = failure_of(
                 error,
                 self.session.version,
                 commits=self._executor.may_have_committed,
-                client_timeout=reports_client_timeout(timeout_ms, self._database.config.limits),
+                client_timeout=self._executor.reports_client_timeout,
             )
             self.out += failure(metadata)
         self.session.fail(fatal=is_final)

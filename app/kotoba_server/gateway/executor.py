@@ -144,6 +144,12 @@ class CypherExecutor:
         longest = self._cluster.config.limits.cypher_timeout_ms_max
         return min(requested or longest, longest)
 
+    @property
+    def reports_client_timeout(self) -> bool:
+        """True if the timeout has a Neo4j code of its own. One that the server shortens has not."""
+        is_granted = self.timeout_ms is not None and self.timeout_ms == self.options.timeout_ms
+        return is_granted and "client-timeout-code" in self._cluster.config.limits.neo4j_behaviours
+
     # Explicit transactions.
 
     def begin(self, database: str) -> Transaction:

@@ -12,7 +12,6 @@ import orjson
 from starlette.types import Scope
 
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
-from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.errors import (
     CypherError,
     ErrorType,
@@ -66,7 +65,6 @@ __all__ = [
     "error_json",
     "errors_response",
     "message_of",
-    "reports_client_timeout",
 ]
 
 _BASIC: Final = b"www-authenticate", b'Basic realm="Neo4j", charset="UTF-8"'
@@ -171,12 +169,6 @@ _WORDINGS: Final = {
 """The wording of a CypherError without one of its own, by its type and reason."""
 
 
-def reports_client_timeout(requested_ms: int | None, limits: LimitConfig) -> bool:
-    """Return True if this timeout has a code of its own. One that the server shortens has not."""
-    is_granted = 0 < (requested_ms or 0) <= limits.cypher_timeout_ms_max
-    return is_granted and "client-timeout-code" in limits.neo4j_behaviours
-
-
 def error_json(
     error: KotobaError, *, commits: bool = False, client_timeout: bool = False
 ) -> dict[str, str]:
@@ -243,7 +235,7 @@ def _unique_violation(fields: dict[str, Any]) -> str:
 def code_of(error: KotobaError, *, commits: bool, client_timeout: bool = False) -> _Code:
     """``commits`` is True if the failed request would have committed something.
 
-    ``client_timeout`` is the result of :func:`reports_client_timeout` for its transaction.
+    ``client_timeout`` is ``CypherExecutor.reports_client_timeout``.
     """
     if commits and not isinstance(error, RequestError | RetryError | StatementTimedOut):
         return _MAYBE_COMMITTED

@@ -19,11 +19,7 @@ from cluster_core.cypher.values import Datum, Node
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Terminated, TooLarge
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of, session_in
-from kotoba_server.gateway.neo4j.errors import (
-    TransactionNotFound,
-    error_json,
-    reports_client_timeout,
-)
+from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json
 from kotoba_server.gateway.neo4j.results import Format, Output
 from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
@@ -47,12 +43,11 @@ class Exchange:
 
     def __init__(self, request: Request) -> None:
         self._receive, state = request.receive, request.app.state
-        self._limits = state.database.config.limits
         self._handlers: DataHandlers = state.handlers
         self.executor: Final = self._handlers.executor(request.scope)
         self.caller: Final = self.executor.caller
         self.bodies: Final[Bodies] = state.bodies
-        bytes_max = self._limits.cypher_response_bytes_max
+        bytes_max = state.database.config.limits.cypher_response_bytes_max
         self.out: Final = Output(bytearray(), self.bodies.time_slice(), bytes_max)
         self.notifications: Final[list[Notification]] = []
         self.has_failed_reading = False
@@ -66,7 +61,7 @@ class Exchange:
         return [] if session is None else [bookmark_of(session)]
 
     def error_json(self, error: KotobaError) -> dict[str, str]:
-        is_own = reports_client_timeout(self.executor.options.timeout_ms, self._limits)
+        is_own = self.executor.reports_client_timeout
         return error_json(error, commits=self.executor.may_have_committed, client_timeout=is_own)
 
     def impersonate(self, name: str) -> None:
