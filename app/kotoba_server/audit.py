@@ -48,11 +48,9 @@ class AuditLog:
         """Other users must not crowd out the lines of admins."""
         self._polls = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
-    def refused(
-        self, request: RequestInfo, outcome: str, key_id: str = "", reason: str = ""
-    ) -> None:
+    def refused(self, request: RequestInfo, outcome: str, reason: str) -> None:
         """Log a refused request; ``outcome`` is its error code."""
-        self._refusals.write(request, outcome, key_id, reason=reason)
+        self._refusals.write(request, outcome, request.identity.id, reason=reason)
 
     def administered(
         self,

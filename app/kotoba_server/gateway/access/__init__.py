@@ -4,17 +4,15 @@ from kotoba_server.gateway.access.admission import Access
 from kotoba_server.gateway.access.authentication import new_key
 from kotoba_server.gateway.access.caller import Caller, attach_caller, caller_of
 from kotoba_server.gateway.access.credentials import digest_of
-from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES, SIGNED_IN, Need
+from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES
 
 __all__ = [
     "OPEN",
     "READ",
     "ROLES",
     "ROUTES",
-    "SIGNED_IN",
     "Access",
     "Caller",
-    "Need",
     "attach_caller",
     "caller_of",
     "digest_of",

@@ -44,7 +44,7 @@ class Auditor:
             return
         if isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled):
             reason = error.detail if isinstance(error, TokenRefused) else ""
-            self._log.refused(caller, error.code, caller.identity.id, reason)
+            self._log.refused(caller, error.code, reason)
 
     def audited(self, caller: Caller, send: Send) -> Send:
         """Wrap ``send`` to record the response status if the route requires an admin.

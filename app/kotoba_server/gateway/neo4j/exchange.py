@@ -112,17 +112,16 @@ class Exchange:
         """Any error rolls it back."""
         self.executor.check_access()
         full_id, is_found = transaction_id(self.caller.database, number), False
-        detail = "No reachable server has this transaction. It may have ended"
         try:
             with self._handlers.transactions.using(full_id, self.executor) as transaction:
                 if not (is_found := transaction.handle.is_open):
                     detail = f"The transaction is not open: {transaction.handle.end_error().detail}"
                     raise NotFound(detail)
                 yield
-        except NotFound:
+        except NotFound as error:
             if is_found:
                 raise
-            raise TransactionNotFound(detail) from None
+            raise TransactionNotFound(error.detail) from None
 
     def rollback(self, number: str) -> None:
         with self.transaction(number):
