@@ -7,7 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
@@ -92,10 +92,9 @@ if TYPE_CHECKING:
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
 
+P = TypeVar("P", WriteParameters, BatchParameters, TransactionParameters)
+
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
-_WRITE_DEFAULTS: Final = WriteParameters()
-_BATCH_DEFAULTS: Final = BatchParameters()
-_TRANSACTION_DEFAULTS: Final = TransactionParameters()
 _READ_DEFAULTS: Final = NodeParameters()
 
 QUERY_BYTES_MAX: Final = 2 << 20
@@ -123,7 +122,7 @@ class DataHandlers:
     async def operation(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
-        parameters = _write_parameters(scope["query_string"])
+        parameters = _write_parameters(scope["query_string"], WriteParameters)
         body = await self._bodies.read(scope, receive, headers, self._operation_bytes_max)
         await self._bodies.turn(body)
         operation = _read_operation(body, self._limits.entity_items_max)
@@ -154,10 +153,7 @@ class DataHandlers:
     async def batch(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type = media_type_of(headers, _JSON_OR_LINES)
-        query_string = scope["query_string"]
-        parameters = (
-            parameters_of(query_string, BatchParameters) if query_string else _BATCH_DEFAULTS
-        )
+        parameters = _write_parameters(scope["query_string"], BatchParameters)
         if b"if-match" in headers:
             raise invalid(
                 "header.if-match", "is not allowed for a batch; set if_version in its operations"
@@ -195,12 +191,7 @@ class DataHandlers:
     async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
-        query_string = scope["query_string"]
-        parameters = (
-            parameters_of(query_string, TransactionParameters)
-            if query_string
-            else _TRANSACTION_DEFAULTS
-        )
+        parameters = _write_parameters(scope["query_string"], TransactionParameters)
         if b"if-match" in headers:
             raise invalid(
                 "header.if-match",
@@ -372,18 +363,14 @@ def _require_primary(result: CypherResult) -> None:
         raise
 
 
-def _write_parameters(query_string: bytes) -> WriteParameters:
+_cached_parameters: Final = lru_cache(maxsize=256)(parameters_of)
+
+
+def _write_parameters(query_string: bytes, model: type[P]) -> P:
     """Parse the query string of a write. Clients repeat it, so the cache saves 7 µs."""
-    if not query_string:
-        return _WRITE_DEFAULTS
     if len(query_string) <= CACHED_BYTES_MAX:
-        return _cached_parameters(query_string)
-    return parameters_of(query_string, WriteParameters)
-
-
-@lru_cache(maxsize=256)
-def _cached_parameters(query_string: bytes) -> WriteParameters:
-    return parameters_of(query_string, WriteParameters)
+        return cast("P", _cached_parameters(query_string, model))
+    return parameters_of(query_string, model)
 
 
 def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOperation:
