@@ -29,7 +29,6 @@ from cluster_core.cypher.fragments import (
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.masking import may_set_password
-from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals
@@ -44,7 +43,7 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, TooLarge
 
-__all__ = ["prepare", "review_of", "run_fragment"]
+__all__ = ["prepare", "run_fragment"]
 
 _CACHED_CHARACTERS_MAX: Final = 1 << 18
 """Total text length of the cached programs. They take about a hundred bytes per character."""
@@ -136,10 +135,6 @@ async def run_fragment(
         return FragmentAnswer("too large")  # a partial state may be larger than the merged one
     finally:
         run.close()
-
-
-def review_of(program: Program) -> Review:
-    return program.review if isinstance(program, _REVIEWED) else NOTHING_TO_REVIEW
 
 
 def _program(
@@ -250,5 +245,4 @@ class _ProgramCache:
             self._characters -= oldest.size
 
 
-_REVIEWED: Final = (_QueryProgram, SchemaProgram, AdministrationProgram)
 _programs: Final = _ProgramCache()

@@ -12,7 +12,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
-from cluster_core.cypher.notifications import Notification
+from cluster_core.cypher.notifications import Notification, Review
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Path
@@ -138,6 +138,9 @@ class Program(Protocol):
 
     @property
     def traits(self) -> Traits: ...
+
+    @property
+    def review(self) -> Review: ...
 
     @property
     def is_autonomous(self) -> bool:

@@ -22,7 +22,6 @@ from msgspec.structs import replace
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
-from cluster_core.cypher.engine import review_of
 from cluster_core.cypher.notifications import Name, unknown_name
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.store import Of, Search
@@ -70,7 +69,7 @@ class Notifier:
         self, statement: Statement, result: CypherResult, *, may_search: bool
     ) -> CypherResult:
         """Return ``result`` with notifications. ``may_search`` if it sees the stored graph."""
-        review = review_of(statement.program)
+        review = statement.program.review
         found, names = review.notifications, review.names
         if review.parameters or review.type_parameters:
             found += review.of_parameters(statement.text, statement.parameters)

@@ -11,6 +11,7 @@ from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Access, CypherResult, Statement, Table, Traits
 from cluster_core.cypher.store import Search, Store
@@ -30,6 +31,7 @@ class _Function:
     requirements = Requirements()
     fingerprint = "function"
     node_usage = None
+    review = NOTHING_TO_REVIEW
     traits = Traits(reads_graph=True)
 
     @property
