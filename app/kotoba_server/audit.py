@@ -48,9 +48,9 @@ class AuditLog:
         """Other users must not crowd out the lines of admins."""
         self._polls = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
-    def refused(self, request: RequestInfo, outcome: str, reason: str) -> None:
+    def refused(self, request: RequestInfo, outcome: str, names: str, reason: str) -> None:
         """Log a refused request; ``outcome`` is its error code."""
-        self._refusals.write(request, outcome, request.identity.id, reason=reason)
+        self._refusals.write(request, outcome, request.identity.id, names=names, reason=reason)
 
     def administered(
         self,
@@ -140,6 +140,8 @@ def _fields(
         "path": escaped(request.path),
         "request_id": request.request_id.decode(),
     }
+    if request.impersonated is not None:
+        fields["impersonated_user"] = escaped(request.impersonated.name)
     if statement:
         fields["statement"] = escaped(statement)
     if names:

@@ -3,6 +3,7 @@
 import pytest
 from neo4j.exceptions import Forbidden, Neo4jError
 
+from kotoba_server.audit import AUDIT_LOG
 from tests.app.bolt.wire import BEGIN, HELLO, LOGON, ROUTE
 from tests.app.query_log.logged_server import PASSWORD, logged_server, new_user
 from tests.app.test_database_isolation import ROOT_KEY
@@ -161,6 +162,27 @@ async def test_the_query_log_names_the_target_of_a_refused_impersonation(server)
         with pytest.raises(Forbidden):
             await driver.execute_query(COUNT, database_="neo4j", impersonated_user_="nobody")
     assert [line.get("requestedUser") for line in server.new_lines()] == ["ada", None, "nobody"]
+
+
+async def test_the_audit_log_names_both_users(server, caplog):
+    await server.administer("GRANT ROLE architect TO ada")
+    drop = "DROP INDEX missing IF EXISTS"
+    caplog.clear()
+    async with server.driver("service") as driver:
+        for user in ("bob", None):
+            with pytest.raises(Forbidden):
+                await rows(driver, "CREATE ()", user)
+    for user, statement in ("bob", "CREATE ()"), ("no\nbody", COUNT), ("ada", drop):
+        await server.post("service", QUERY, statement=statement, impersonatedUser=user)
+    lines = [vars(record) for record in caplog.records if record.name == AUDIT_LOG]
+    fields = "outcome", "user", "impersonated_user", "names"
+    assert [tuple(map(line.get, fields)) for line in lines] == [
+        ("forbidden", "service", "bob", None),
+        ("forbidden", "service", None, None),
+        ("forbidden", "service", "bob", None),
+        ("forbidden", "service", None, r"no\nbody"),
+        ("200", "service", "ada", None),
+    ]
 
 
 async def test_a_refusal_says_that_the_target_must_change_the_password(server):

@@ -109,7 +109,7 @@ class CypherExecutor:
 
     def impersonate(self, name: str, uid: str | None = None) -> None:
         """Execute as the user ``name``. Raises Forbidden."""
-        with self._access.audit.noting_refusals(self.caller):
+        with self._access.audit.noting_refusals(self.caller, name):
             self._access.impersonate(self.caller, name, uid)
 
     def check_access(self) -> None:

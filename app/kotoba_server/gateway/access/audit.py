@@ -30,21 +30,24 @@ class Auditor:
         self._log = log
 
     @contextmanager
-    def noting_refusals(self, caller: Caller) -> Iterator[None]:
+    def noting_refusals(self, caller: Caller, names: str = "") -> Iterator[None]:
         """Pass any error raised in the block to :meth:`note_refusal`."""
         try:
             yield
         except KotobaError as error:
-            self.note_refusal(caller, error)
+            self.note_refusal(caller, error, names)
             raise
 
-    def note_refusal(self, caller: Caller, error: Exception) -> None:
-        """Record ``error`` if it is a refusal by authentication, role or rate limit."""
+    def note_refusal(self, caller: Caller, error: Exception, names: str = "") -> None:
+        """Record ``error`` if it is a refusal by authentication, role or rate limit.
+
+        ``names`` has the user that the caller has asked to impersonate.
+        """
         if isinstance(error, PasswordUnchecked):  # its outcome is still to come
             return
         if isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled):
             reason = error.detail if isinstance(error, TokenRefused) else ""
-            self._log.refused(caller, error.code, reason)
+            self._log.refused(caller, error.code, names, reason)
 
     def audited(self, caller: Caller, send: Send) -> Send:
         """Wrap ``send`` to record the response status if the route requires an admin.

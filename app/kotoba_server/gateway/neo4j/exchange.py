@@ -69,7 +69,7 @@ class Exchange:
         if self.executor.transaction is None:
             self.executor.impersonate(name)
         elif not self.caller.impersonated or name != self.caller.impersonated.name:
-            with self._handlers.access.audit.noting_refusals(self.caller):
+            with self._handlers.access.audit.noting_refusals(self.caller, name):
                 raise Forbidden("Only the first request of a transaction chooses impersonatedUser")
 
     def filter_notifications(self, wanted: Neo4jNotificationsFilter) -> None:
