@@ -247,7 +247,8 @@ class TerminatedByShutdown(Terminated):
 
 class TooLarge(RequestError):
     """A size limit is exceeded. ``limit`` is its value, in the unit that the detail names, and
-    ``name`` its field in ``LimitConfig``, if it has one.
+    ``name`` its field in ``LimitConfig``, if it has one. If ``name`` is an option of the request
+    instead, ``setting`` is the field that governs it.
     """
 
     code = "too_large"

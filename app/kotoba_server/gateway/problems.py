@@ -214,8 +214,8 @@ def problem_document(error: KotobaError) -> dict[str, Any]:
         "code": error.code,
     }
     document.update((k, v) for k, v in error.extra.items() if k not in document)
-    if document.get("name") in NodeSettings.model_fields:
-        document["setting"] = option_of(document["name"])
+    if (setting := document.get("setting", document.get("name"))) in NodeSettings.model_fields:
+        document["setting"] = option_of(setting)
     if isinstance(error, InvalidRequest) and "errors" in error.extra:
         document["errors"] = [
             {"where": _cut(e["where"]), "why": _cut(e["why"])}

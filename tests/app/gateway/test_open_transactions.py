@@ -7,16 +7,18 @@ from unittest.mock import Mock
 import httpx
 import pytest
 
-from cluster_core.common.config import LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway.access import Caller, digest_of
 from kotoba_server.gateway.executor import V1, CypherExecutor
 from kotoba_server.gateway.open_transactions import OpenTransactions
-from kotoba_server.gateway.problems import RateLimited
+from kotoba_server.gateway.problems import RateLimited, problem_document
 from tests.app.fake_database import FakeDatabase
+from tests.cluster_core.single_node import single_node
 from tests.fuzz.runs import KEY, serving
+from tests.waiting import idle
 
 PATH = "/v1/cypher/transactions"
 READER = "a-key-that-only-reads"
@@ -112,3 +114,23 @@ def test_requests_do_not_overlap_and_a_key_has_a_limit():
         transactions.using(tx, executor).__enter__()
     with pytest.raises(NotFound):
         transactions.using("another", executor).__enter__()
+
+
+@pytest.mark.parametrize(
+    ("requested_ms", "longest_ms", "setting", "advice"),
+    [
+        (None, 50, "--cypher-timeout-ms", "; raise the server's cypher_timeout_ms,"),
+        (None, 10, "--cypher-timeout-ms-max", "; raise the server's cypher_timeout_ms_max"),
+        (10, 10, "--cypher-timeout-ms-max", "; raise the server's cypher_timeout_ms_max"),
+        (10, 50, "--cypher-timeout-ms-max", "; begin it with a longer timeout"),
+    ],
+)
+async def test_a_timeout_names_the_setting_that_applies(requested_ms, longest_ms, setting, advice):
+    limits = LimitConfig(timeout_ms=10, timeout_ms_max=10, cypher_timeout_ms_max=longest_ms)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as cluster:
+        transaction = cluster.begin_cypher(timeout_ms=requested_ms)
+        while transaction.is_open:
+            await idle(0.01)
+        problem = problem_document(transaction.end_error())
+    assert (problem["name"], problem["limit"], problem["setting"]) == ("timeout_ms", 10, setting)
+    assert advice in problem["detail"]

@@ -105,6 +105,7 @@ class OpenTransaction:
         self._integer_ids = integer_ids
         self._session = freshness.session or 0
         self.is_open = True
+        self._has_own_timeout = bool(timeout_ms)
         self._whole_ms = timeout_ms or context.limits.open_transaction_ms
         self._step_ms = timeout_ms or context.limits.cypher_timeout_ms
         self._deadline = in_ms(self._whole_ms)
@@ -312,13 +313,23 @@ class OpenTransaction:
         if self._activity.reason is not None:
             return self._activity.error()
         if self._has_expired:
-            open_ms = self._whole_ms + self._renewed_ms
-            detail = (
-                f"the transaction was open for {open_ms} ms, and is rolled back; raise the "
-                "server's cypher_timeout_ms, or begin it with a longer timeout"
-            )
-            return TooLarge.beyond("timeout_ms", self._whole_ms, detail)
+            return self._timeout_error()
         return InvalidRequest("this transaction has ended")
+
+    def _timeout_error(self) -> TooLarge:
+        """Its ``name`` is the client's option. The server's ``timeout_ms`` does not apply."""
+        open_ms, setting = self._whole_ms + self._renewed_ms, "cypher_timeout_ms_max"
+        if open_ms >= self._context.limits.cypher_timeout_ms_max:
+            advice = f"raise the server's {setting}"
+        elif self._has_own_timeout:
+            advice = f"begin it with a longer timeout, up to the server's {setting}"
+        else:
+            setting = "cypher_timeout_ms"
+            advice = f"raise the server's {setting}, or begin it with a longer timeout"
+        detail = f"the transaction was open for {open_ms} ms, and is rolled back; {advice}"
+        error = TooLarge.beyond("timeout_ms", self._whole_ms, detail)
+        error.extra["setting"] = setting
+        return error
 
     def _require_allowed(self, statement: Statement) -> None:
         statement.program.requirements.require_transaction_on(self._context.database)
