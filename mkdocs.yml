@@ -66,6 +66,7 @@ nav:
       - operate/standby.md
       - operate/security.md
       - operate/users.md
+      - operate/privileges.md
       - operate/read-privileges.md
       - operate/single-sign-on.md
       - operate/identity-providers.md

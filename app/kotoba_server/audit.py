@@ -69,11 +69,11 @@ class AuditLog:
         """
         line = (request, str(status), identity.id, statement, names)
         if is_change:
-            _log.info(_ADMINISTRATION, extra=_fields(*line, is_whole=identity.is_admin))
+            _log.info(_ADMINISTRATION, extra=_fields(*line, is_whole=identity.administers))
         elif request.path == FOLLOWERS_PATH:
             self._polls.write(*line)
         else:
-            (self._reads if identity.is_admin else self._reads_of_others).write(*line)
+            (self._reads if identity.administers else self._reads_of_others).write(*line)
 
 
 class _RateLimitedLog:

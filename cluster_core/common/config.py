@@ -32,7 +32,7 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-Neo4jBehaviour = Literal["float-lists", "client-timeout-code"]
+Neo4jBehaviour = Literal["float-lists", "client-timeout-code", "restricted-writes"]
 
 INDEXES_CEILING: Final = 20_000
 """The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
@@ -345,7 +345,9 @@ class LimitConfig:
     neo4j_behaviours: tuple[Neo4jBehaviour, ...] = _setting((), Subject.QUERIES)
     """Opt-in behaviours of Neo4j, comma-separated. With float-lists, Cypher stores a list that
     mixes integers and floats as floats. With client-timeout-code, a timeout that the client set
-    fails with TransactionTimedOutClientConfiguration. Give all servers the same list."""
+    fails with TransactionTimedOutClientConfiguration. With restricted-writes, a user who may not
+    read the whole graph keeps its grants to write and to manage the schema. Give all servers the
+    same list."""
     query_rows_max: int = _setting(10_000, Subject.QUERIES)
     """Maximum rows per page, groups or requested CIDs of a JSON query."""
     query_depth_max: int = _setting(50, Subject.QUERIES)

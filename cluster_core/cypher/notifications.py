@@ -12,6 +12,8 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.common.reports.deployment import Notice
+
 __all__ = [
     "NOTHING_TO_REVIEW",
     "NO_EXPIRY_POLICY",
@@ -23,9 +25,9 @@ __all__ = [
     "Position",
     "Review",
     "gql_status_of",
-    "lost_privileges",
     "never_expiring",
     "notification_of",
+    "of_command",
     "unknown_name",
     "unreachable_servers",
 ]
@@ -248,12 +250,33 @@ _UNREACHABLE: Final = _Kind(
     "01000",
     "warn: server is not available",
 )
-_LOST_PRIVILEGES: Final = _Kind(
-    "Neo.ClientNotification.Security.PrivilegesLost",
-    "Some users have also lost other privileges.",
-    "01000",
-    "warn: privileges lost",
-)
+_NO_EFFECT: Final = "Neo.ClientNotification.Security.CommandHasNoEffect"
+_NOTICES: Final[dict[Notice, _Kind]] = {
+    "already assigned": _Kind(
+        _NO_EFFECT,
+        "An assignment has no effect.",
+        "00N70",
+        "note: successful completion - role or privilege already assigned",
+    ),
+    "not assigned": _Kind(
+        _NO_EFFECT,
+        "A revocation has no effect.",
+        "00N71",
+        "note: successful completion - role or privilege not assigned",
+    ),
+    "lost": _Kind(
+        "Neo.ClientNotification.Security.PrivilegesLost",
+        "Some users have also lost other privileges.",
+        "01000",
+        "warn: privileges lost",
+    ),
+    "surprise": _Kind(
+        "Neo.ClientNotification.Security.UnexpectedEffect",
+        "The command may not have the intended effect.",
+        "01000",
+        "warn: unexpected effect",
+    ),
+}
 _NO_EXPIRY: Final = _Kind(
     "Neo.ClientNotification.Procedure.ProcedureWarning",
     "Some elements will not expire.",
@@ -269,12 +292,12 @@ NO_EXPIRY_POLICY: Final = Notification(
     "GENERIC",
     Position(0, 1, 1),
 )
-_BY_CODE: Final = {
-    kind.code: kind
+_KINDS: Final = {
+    (kind.code, kind.title): kind
     for kind in (
         _UNSTABLE_PAGE,
         _UNREACHABLE,
-        _LOST_PRIVILEGES,
+        *_NOTICES.values(),
         _NO_EXPIRY,
         *_UNKNOWN.values(),
         *(advice.kind for advice in _MISTAKES.values()),
@@ -322,14 +345,15 @@ def unreachable_servers(names: list[str]) -> Notification:
     return Notification(kind.code, kind.title, description, "WARNING", "TOPOLOGY", position)
 
 
-def lost_privileges(description: str) -> Notification:
-    kind, position = _LOST_PRIVILEGES, Position(0, 1, 1)
-    return Notification(kind.code, kind.title, description, "WARNING", "SECURITY", position)
+def of_command(notice: Notice, description: str) -> Notification:
+    kind, position = _NOTICES[notice], Position(0, 1, 1)
+    severity: Severity = "INFORMATION" if kind.code == _NO_EFFECT else "WARNING"
+    return Notification(kind.code, kind.title, description, severity, "SECURITY", position)
 
 
 def gql_status_of(notification: Notification) -> tuple[str, str]:
     """Return the GQL status of a notification, and its description."""
-    kind = _BY_CODE[notification.code]
+    kind = _KINDS[notification.code, notification.title]
     return kind.gql_status, f"{kind.condition}. {notification.description}"
 
 

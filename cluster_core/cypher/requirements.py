@@ -7,32 +7,43 @@ none on a database, not even ``access``, uses no graph: only such a statement wo
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.common.reports.activity import SYSTEM_DATABASE
-from cluster_core.common.security.principals import PRIVILEGES, Permission, Principal
+from cluster_core.common.security.actions import (
+    ACTIONS,
+    ADMINISTRATION,
+    DESCENDANTS,
+    SCHEMA_CHANGES,
+    SCHEMA_LISTINGS,
+)
+from cluster_core.common.security.principals import Permission, Principal
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 
-__all__ = ["ADMIN", "OWN_PASSWORD", "Requirements"]
+__all__ = ["ADMIN", "OWN_PASSWORD", "Called", "Requirements"]
 
 ADMIN: Final = "admin"
-"""Cluster administration. The other privileges are those of ``Principal.may``."""
 OWN_PASSWORD: Final = "ALTER CURRENT USER"
 
-_GRANTS: Final = {
-    "access": "ACCESS ON DATABASE",
-    "match": "MATCH {*} ON GRAPH",
-    "read": "MATCH {*} ON GRAPH",
-    "write": "WRITE ON GRAPH",
-    "index": "INDEX MANAGEMENT ON DATABASE",
-    "constraint": "CONSTRAINT MANAGEMENT ON DATABASE",
+Called: TypeAlias = tuple[str, str]
+"""The action that executes a procedure or a user-defined function, and the name of that."""
+
+_FIRST: Final = ("access", "match", "read", "change", "write")
+_WORDS: Final = {
+    **{action: f"{spec.words} ON {spec.target}" for action, spec in ACTIONS.items()},
+    **dict.fromkeys(("match", "read"), "MATCH {*} ON GRAPH"),
+    "change": "WRITE ON GRAPH",
+    "load": "LOAD ON ALL DATA or WRITE ON GRAPH",
 }
-_KEY_ROLES: Final = {"access": "reader", "match": "reader", "read": "reader", "write": "writer"}
+_KEY_ROLES: Final = {
+    **dict.fromkeys(("access", "match", "read", *SCHEMA_LISTINGS), "reader"),
+    **dict.fromkeys(("change", "write", "load", *DESCENDANTS["token"]), "writer"),
+}
 
 
 class Requirements(NamedTuple):
-    privileges: tuple[Permission | Literal["admin"], ...] = ("access",)
+    privileges: tuple[Permission, ...] = ("access",)
     """In the order in which they are checked, so that a lack of access is reported first."""
     use: str | None = None
     """The database in a leading ``USE``."""
@@ -42,15 +53,20 @@ class Requirements(NamedTuple):
     """The name of an administration command."""
     name_parameters: tuple[str, ...] = ()
     """The parameters that name its users, roles and databases. None of them is a password."""
+    calls: tuple[Called, ...] = ()
 
     @classmethod
-    def of(cls, privileges: Collection[str]) -> Requirements:
-        """``match`` suffices only for a statement that needs nothing else of the graph."""
-        if set(privileges) == {"access", "match"}:
-            return cls(("access", "match"))
-        needed = {"read" if name == "match" else name for name in privileges}
-        ordered = tuple(name for name in PRIVILEGES if name in needed)
-        return cls((*ordered, ADMIN) if ADMIN in privileges else ordered)
+    def of(cls, privileges: Collection[Permission], calls: Collection[Called] = ()) -> Requirements:
+        """``match`` does not suffice beside an unlimited privilege."""
+        needed = set(privileges)
+        if "match" in needed and not needed.isdisjoint(("read", "write")):
+            needed = needed - {"match"} | {"read"}
+        ordered = *(name for name in _FIRST if name in needed), *sorted(needed.difference(_FIRST))
+        return cls(ordered, calls=tuple(sorted(calls)))
+
+    @property
+    def administers(self) -> bool:
+        return ADMIN in self.privileges or not ADMINISTRATION.isdisjoint(self.privileges)
 
     @property
     def uses_graph(self) -> bool:
@@ -78,27 +94,37 @@ class Requirements(NamedTuple):
         if principal.must_change_password and self.command != OWN_PASSWORD:
             raise PasswordChangeRequired(may_be_first_user="admin" in principal.roles)
         for privilege in self.privileges:
-            if not (
-                principal.is_admin if privilege == ADMIN else principal.may(privilege, database)
-            ):
+            if not principal.may(privilege, database):
                 raise Forbidden(_refusal(principal, privilege, database))
+        for action, name in self.calls:
+            if not principal.may_call(action, name):
+                raise Forbidden(
+                    f"Permission denied: this statement requires {ACTIONS[action].words} {name} "
+                    "ON DBMS, which your user lacks"
+                )
 
 
-def _refusal(principal: Principal, privilege: str, database: str) -> str:
-    if privilege != ADMIN and principal.policy_on(database) is not None:
-        return (
-            f"Permission denied: your user may read only a part of `{database}`, and so cannot "
-            "write, change the schema, use PROFILE, or call a procedure that reads the whole graph"
-        )
-    if privilege == ADMIN:
-        needed = "the role admin"
-    elif principal.is_user:
-        needed = f"{_GRANTS[privilege]} `{database}`"
-    else:
-        needed = f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
+def _needed(principal: Principal, privilege: Permission, database: str) -> str:
+    if privilege in ADMINISTRATION and principal.is_user:
+        return f"the role admin or {_WORDS[privilege]}"
+    if privilege == ADMIN or privilege in ADMINISTRATION:
+        return "the role admin"
+    if principal.is_user:
+        return f"{_WORDS[privilege]} `{database}`"
+    return f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
+
+
+def _refusal(principal: Principal, privilege: Permission, database: str) -> str:
     holder = "user" if principal.is_user else "API key"
-    refusal = f"Permission denied: this statement requires {needed}, which your {holder} lacks"
-    if privilege in ("index", "constraint") and principal.is_user:
+    reason = f"requires {_needed(principal, privilege, database)}, which your {holder} lacks"
+    if principal.is_denied(action := "write" if privilege == "change" else privilege, database):
+        reason = f"requires {ACTIONS[action].words}, which is denied to your user"
+    elif privilege == "write" and principal.write_policy_on(database):
+        reason += " without limits: it may change only a part of the graph"
+    elif privilege in (*_FIRST, *SCHEMA_CHANGES) and principal.policy_on(database):
+        reason += f". It may read only a part of `{database}`"
+    refusal = f"Permission denied: this statement {reason}"
+    if privilege in SCHEMA_CHANGES and principal.is_user:
         refusal += f". Schema operation not allowed for user '{principal.name}'"  # Neo4j's words
     if privilege == "access" and principal.home not in (None, database):
         refusal += f". For your home database, name it: kotoba --database {principal.home}"

@@ -606,7 +606,9 @@ class Services(Protocol):
 
     def deployment(self) -> Deployment: ...
 
-    async def administer(self, command: str, arguments: Mapping[str, Datum]) -> bool:
+    async def administer(
+        self, command: str, arguments: Mapping[str, Datum], notify: Callable[[Notification], None]
+    ) -> bool:
         """Execute an administration command at once. Return False if it changed nothing."""
         ...
 
@@ -626,10 +628,11 @@ class Services(Protocol):
         """Return the client that sent the statement."""
         ...
 
-    def authorize(self, requirements: Requirements) -> None:
+    def authorize(self, requirements: Requirements, *, may_be_replayed: bool = False) -> None:
         """Raise Forbidden unless the client has privileges that the text does not show it to need.
 
-        Their revocation then terminates the transaction.
+        Their revocation then terminates the transaction. A replay has no client, and is refused
+        unless ``may_be_replayed`` accepts the check of the original run.
         """
         ...
 

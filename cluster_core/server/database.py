@@ -431,6 +431,7 @@ class Database:
             cluster_id,
             lambda: server.member_directory.place_of(server.node_id).bolt_address,
             lambda database: self.meta.for_database(database).mode().name == "open",
+            lambda: any(entry.name == "oidc_file" and entry.value for entry in server.settings()),
         )
         info = server.database_catalog.by_id(self.id)
         return Deployment(

@@ -284,6 +284,7 @@ class Subsystems(ABC):
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
             self.router.cluster_version,
             initial_keys(config.keys.admin) if config.keys.admin_is_owner else (),
+            restricted_writes="restricted-writes" in config.limits.neo4j_behaviours,
         )
         self.api_keys = ApiKeys(meta, self.credentials, lambda: clock.beyond(margin=0, lead=0))
         hasher = PasswordHasher(has_threads=self.search_runtime.has_threads)

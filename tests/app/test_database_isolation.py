@@ -22,7 +22,7 @@ from cluster_core.cypher.procedures import PROCEDURES, SHOWN
 from cluster_core.cypher.procedures.algo.table import BY_NODE
 from cluster_core.cypher.values import Kind
 from kotoba_server.gateway.access import digest_of
-from kotoba_server.gateway.access.roles import ADMIN, OPEN, ROUTES, WATCH_ALL, WEBSOCKET
+from kotoba_server.gateway.access.roles import OPEN, ROUTES, WATCH_ALL, WEBSOCKET
 from kotoba_server.gateway.databases import has_prefix_form
 from kotoba_server.gateway.main import create_app
 from tests.app.asgi import Socket
@@ -236,7 +236,7 @@ async def test_every_route_serves_the_own_database_and_shows_nothing_of_another(
             own = served.known[OWN]._replace(transaction=await served.begin(OWN, TENANT))
             response = await served.send(route, OWN, own)
             require_no_leak(response)
-            if ROUTES[route] is ADMIN or ROUTES[route] is WATCH_ALL:
+            if ROUTES[route].administers or ROUTES[route] is WATCH_ALL:
                 assert response.status_code == 403, route
             else:
                 assert response.is_success, f"add {route} to samples(): {response.text}"

@@ -113,7 +113,10 @@ class CredentialTable:
         age_ms: Callable[[], int | None],
         cluster_version: Callable[[], int],
         local_keys: tuple[ApiKey, ...] = (),
+        *,
+        restricted_writes: bool = False,
     ) -> None:
+        self._restricted_writes = restricted_writes
         self._meta = meta
         self._trusted_s = config.trusted_ms / 1000
         self._stay_open = config.stay_open
@@ -125,7 +128,7 @@ class CredentialTable:
         self._stored: bytes | None = None
         self._table = self._founded
         self._local_keys = local_keys
-        self._principals = Principals(founded, local_keys)
+        self._principals = self.resolved(founded)
         self._started = asyncio.get_running_loop().time()
         self._current_at: float | None = None
         """An event-loop time before which every committed change is in ``_table``."""
@@ -137,6 +140,10 @@ class CredentialTable:
         meta.serve(_NEWEST, self._serve_table)
         meta.serve(_KNOWN, self._serve_known)
         meta.serve(_SWAP, self._serve_swap)
+
+    def resolved(self, credentials: Credentials) -> Principals:
+        """Return the principals of ``credentials``, under the settings of this server."""
+        return Principals(credentials, self._local_keys, restricted_writes=self._restricted_writes)
 
     # The local copy.
 
@@ -178,7 +185,7 @@ class CredentialTable:
     def learn(self, table: Table | None) -> None:
         """Adopt a committed table if it is newer. A response has None for an unchanged one."""
         if table is not None and table.version > self._table.version:
-            self._table, self._principals = table, Principals(table.credentials, self._local_keys)
+            self._table, self._principals = table, self.resolved(table.credentials)
             self._enforce()
 
     def _enforce(self) -> None:

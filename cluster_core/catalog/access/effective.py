@@ -1,77 +1,180 @@
-"""Effective privileges: adds up the grants and rules of a user's roles, for each database.
+"""Effective privileges: adds up the grants and denials of a user's roles, for each database.
 
-As in Neo4j, nothing counts without ``access`` to the database. ``write`` also needs ``read``,
-because a write reveals what it matches.
+As in Neo4j, nothing on a database counts without ``access`` to it. ``read`` and ``write`` are
+unlimited. A user with a denial, or with grants on only a part of the graph, has a policy instead.
 
-A user with a denial in a database, or with grants on only a part, keeps only ``access`` there.
-An update stores the whole element, so it would lose the hidden properties, and a constraint's
-violation would quote them.
+Up to release 0.7.0, a user without ``read`` could not write, and a restricted one could not manage
+the schema. An upgrade must give nobody more, so those grants stay dormant until an *opt-in*: the
+behaviour ``restricted-writes``, or any write rule finer than ``WRITE`` in that database. For the
+same reason, a grant of index or constraint management does not include the listing.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from dataclasses import replace
+from typing import Final, Literal, NamedTuple
 
-from cluster_core.catalog.credentials import ELEMENTS, HOME_DATABASE, Rule, UserRole
-from cluster_core.common.security.principals import ALL_DATABASES, Privilege
+from cluster_core.catalog.access.role_rules import expanded, rules_of
+from cluster_core.catalog.credentials import DBMS, ELEMENTS, HOME_DATABASE, ActionRule, UserRole
+from cluster_core.common.security.action_policy import ActionPolicy, NamedRule
+from cluster_core.common.security.actions import (
+    ACTIONS,
+    ADMINISTRATION,
+    DESCENDANTS,
+    SCHEMA_CHANGES,
+    SCHEMA_LISTINGS,
+)
+from cluster_core.common.security.principals import (
+    ALL_DATABASES,
+    Permission,
+    Principal,
+    with_implied,
+)
 from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
+from cluster_core.common.security.write_policy import (
+    ALL_WRITES,
+    WriteAction,
+    WritePolicy,
+    WriteRule,
+)
 
-__all__ = ["Effective", "effective"]
+__all__ = ["Caveat", "Effective", "effective"]
 
-_EVERYTHING: Final = frozenset(
+Caveat = Literal["no access", "no read", "dormant write", "dormant schema", "restricted write"]
+"""A reason why a user's grants give less than they seem to."""
+
+_ALL_READS: Final = frozenset(
     rule
     for of in ELEMENTS
     for rule in (ReadRule(False, "traverse", of), ReadRule(False, "read", of))
 )
+_WRITES: Final[dict[str, tuple[WriteAction, ...]]] = {
+    "create_element": ("create",),
+    "delete_element": ("delete",),
+    "set_label": ("set_label",),
+    "remove_label": ("remove_label",),
+    "set_property": ("set_property",),
+    "merge": ("create", "set_property"),
+}
+_EVERYWHERE: Final = (ALL_DATABASES, DBMS)
+_MANAGEMENT: Final = frozenset(("index", "constraint"))
+
+
+class _InDatabase(NamedTuple):
+    permissions: frozenset[Permission]
+    read_policy: ReadPolicy | None = None
+    write_policy: WritePolicy | None = None
+    caveat: Caveat | None = None
 
 
 class Effective(NamedTuple):
-    """The fields of a :class:`Principal`. ``policies`` is empty unless one of them exists."""
+    """The fields of a :class:`Principal`. A map of policies is empty unless one of them exists."""
 
-    privileges: dict[str, frozenset[Privilege]]
+    privileges: dict[str, frozenset[Permission]]
     policies: dict[str, ReadPolicy | None]
+    write_policies: dict[str, WritePolicy | None]
+    actions: ActionPolicy
+    caveats: dict[str, Caveat | None]
 
-
-def effective(roles: Iterable[UserRole], home: str, *, is_admin: bool) -> Effective:
-    """Add up ``roles``. An administrator is exempt from their rules."""
-    granted: defaultdict[str, set[Privilege]] = defaultdict(set)
-    rules: defaultdict[str, set[ReadRule]] = defaultdict(set)
-    aliases = {HOME_DATABASE: home}
-    for role in roles:
-        for grant in role.grants:
-            granted[aliases.get(grant.database, grant.database)].add(grant.privilege)
-        for rule in () if is_admin else role.rules:
-            rules[aliases.get(rule.database, rule.database)].update(_read_rules(rule))
-    result = Effective({}, {})
-    for name in dict.fromkeys((ALL_DATABASES, *granted, *rules)):
-        result.privileges[name], result.policies[name] = _in_database(
-            granted[name] | granted[ALL_DATABASES], rules[name] | rules[ALL_DATABASES]
+    def given_to(self, principal: Principal) -> Principal:
+        return replace(
+            principal,
+            privileges=self.privileges,
+            policies=self.policies,
+            write_policies=self.write_policies,
+            actions=self.actions,
         )
-    return result if any(result.policies.values()) else Effective(result.privileges, {})
 
 
-def _read_rules(rule: Rule) -> Iterator[ReadRule]:
-    """``MATCH`` is ``READ`` and ``TRAVERSE``, but its denial hides elements only with ``{*}``."""
-    name = rule.name or None
-    if rule.action != "traverse":
-        yield ReadRule(rule.is_denial, "read", rule.of, name, rule.key or None)
-    if rule.action != "read" and not (rule.is_denial and rule.key):
-        yield ReadRule(rule.is_denial, "traverse", rule.of, name)
+def effective(
+    roles: Iterable[UserRole], home: str, *, is_admin: bool = False, opts_in: bool = False
+) -> Effective:
+    """Add up ``roles``. An administrator is exempt from all denials but those to impersonate."""
+    scopes = {HOME_DATABASE: home, DBMS: ALL_DATABASES}
+    rules: defaultdict[str, set[ActionRule]] = defaultdict(set, {ALL_DATABASES: set()})
+    named: set[NamedRule] = set()
+    for rule in (part for role in roles for whole in rules_of(role) for part in expanded(whole)):
+        database = scopes.get(rule.database, rule.database)
+        if not (is_admin and rule.is_denial):
+            rules[database].add(rule)
+        if not rule.of:
+            scope = "" if database == ALL_DATABASES else database
+            named.add(NamedRule(rule.is_denial, rule.action, rule.name, scope))
+    found = {name: _in_database(own | rules[ALL_DATABASES], opts_in) for name, own in rules.items()}
+    reads = {name: held.read_policy for name, held in found.items()}
+    writes = {name: held.write_policy for name, held in found.items()}
+    return Effective(
+        {name: held.permissions for name, held in found.items()},
+        reads if any(reads.values()) else {},
+        writes if any(writes.values()) else {},
+        ActionPolicy(frozenset(named)),
+        {name: held.caveat for name, held in found.items()},
+    )
 
 
-def _in_database(
-    granted: set[Privilege], rules: set[ReadRule]
-) -> tuple[frozenset[Privilege], ReadPolicy | None]:
+def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
+    unqualified = [rule for rule in rules if not ACTIONS[rule.action].qualifier]
+    granted = {rule.action for rule in unqualified if not rule.is_denial}
+    denied = {name for rule in unqualified if rule.is_denial for name in DESCENDANTS[rule.action]}
+    granted -= denied
     if "access" not in granted:
-        return frozenset(), None
-    if "read" in granted:
-        rules = rules | _EVERYTHING
-    if not rules:
-        return frozenset(granted - {"write"}), None
-    denials = sum(rule.is_denial for rule in rules)
-    if not denials and rules >= _EVERYTHING:
-        return frozenset((*granted, "read")), None
-    has_grant = denials < len(rules)  # a denial alone must not open the listings of the schema
-    return frozenset(("access",)), ReadPolicy(frozenset(rules)) if has_grant else None
+        has_grant = any(not rule.is_denial and rule.database not in _EVERYWHERE for rule in rules)
+        permissions = (with_implied(granted) & ADMINISTRATION) - denied
+        is_forgotten = has_grant and "access" not in denied
+        return _InDatabase(permissions, caveat="no access" if is_forgotten else None)
+
+    reads = frozenset(read for rule in rules for read in _read_rules(rule))
+    writes = frozenset(write for rule in rules for write in _write_rules(rule))
+    reads_all, caveat = _is_unlimited(reads, _ALL_READS), None
+    if not (reads_all or opts_in or writes):
+        dormant = granted & ({"write", *_MANAGEMENT} if reads else {"write"})
+        granted, caveat = granted - dormant, _caveat_of(dormant, is_restricted=bool(reads))
+    if "write" in granted:
+        writes |= ALL_WRITES
+    may_change = _has_grant(writes) and "write" not in denied
+    writes_all = may_change and reads_all and _is_unlimited(writes, ALL_WRITES)
+
+    held = set(with_implied(granted) - {"write"})
+    held.update(["read"] * reads_all, ["write"] * writes_all)
+    held.update(SCHEMA_LISTINGS if _has_grant(reads) else ())
+    held.update(DESCENDANTS["token"] if may_change else ())
+    # A denial alone opens nothing, but it must bind whoever writes or validates a constraint.
+    meets_data = _has_grant(reads) or may_change or (reads and held & SCHEMA_CHANGES)
+    write_policy = WritePolicy(writes) if may_change and not writes_all else None
+    return _InDatabase(
+        frozenset(held - denied),
+        ReadPolicy(reads) if meets_data and not reads_all else None,
+        write_policy,
+        "restricted write" if write_policy and "write" in granted else caveat,
+    )
+
+
+def _caveat_of(dormant: set[str], *, is_restricted: bool) -> Caveat | None:
+    if "write" in dormant:
+        return "dormant write" if is_restricted else "no read"
+    return "dormant schema" if dormant else None
+
+
+def _has_grant(rules: Iterable[ReadRule | WriteRule]) -> bool:
+    return not all(rule.is_denial for rule in rules)
+
+
+def _is_unlimited(rules: frozenset[ReadRule | WriteRule], everything: frozenset[object]) -> bool:
+    return rules >= everything and not any(rule.is_denial for rule in rules)
+
+
+def _read_rules(rule: ActionRule) -> Iterator[ReadRule]:
+    """``MATCH`` is ``READ`` and ``TRAVERSE``, but its denial hides elements only with ``{*}``."""
+    if rule.of != "":
+        if rule.action in ("read", "match", "merge"):
+            yield ReadRule(rule.is_denial, "read", rule.of, rule.name or None, rule.key or None)
+        if rule.action in ("traverse", "match", "merge") and not (rule.is_denial and rule.key):
+            yield ReadRule(rule.is_denial, "traverse", rule.of, rule.name or None)
+
+
+def _write_rules(rule: ActionRule) -> Iterator[WriteRule]:
+    for action in _WRITES.get(rule.action, ()):
+        key = rule.key if action == "set_property" else ""
+        yield WriteRule(rule.is_denial, action, rule.of or "nodes", rule.name or None, key or None)

@@ -25,9 +25,11 @@ from cluster_core.common.security.principals import (
     PRIVILEGES,
     UNRESTRICTED,
     USER_PREFIX,
+    Permission,
     Principal,
     Privilege,
     TokenRoles,
+    with_implied,
 )
 from cluster_core.common.types import Digest, Timestamp
 
@@ -37,10 +39,10 @@ _ROLE_SETS_MAX: Final = 2_048
 """Bounds the cache of effective privileges, since tokens may combine roles in any way."""
 _TOKENS_MAX: Final = 8_192
 
-_OF_KEY: Final[dict[Role, frozenset[Privilege]]] = {
-    "reader": frozenset(("access", "read")),
-    "writer": frozenset(("access", "read", "write")),
-    "admin": frozenset(PRIVILEGES),
+_OF_KEY: Final[dict[Role, frozenset[Permission]]] = {
+    "reader": with_implied(("access", "read")),
+    "writer": with_implied(("access", "read", "write")),
+    "admin": with_implied(PRIVILEGES),
 }
 
 
@@ -48,9 +50,17 @@ class Principals:
     """An index of one version of the credentials. A user is resolved on first use.
 
     ``local_keys`` are valid at this server, although the cluster may not store them.
+    ``restricted_writes`` is the opt-in of :func:`effective`.
     """
 
-    def __init__(self, credentials: Credentials, local_keys: Sequence[ApiKey] = ()) -> None:
+    def __init__(
+        self,
+        credentials: Credentials,
+        local_keys: Sequence[ApiKey] = (),
+        *,
+        restricted_writes: bool = False,
+    ) -> None:
+        self.restricted_writes: Final = restricted_writes
         accounts = credentials.accounts
         self.credentials: Final = credentials
         self.is_open: Final = credentials.is_open and not local_keys
@@ -103,8 +113,10 @@ class Principals:
         if actor is None or not actor.is_user or actor.must_change_password:
             return None
         target = self.of_user(name)
-        if target is None or ADMIN in target.roles:
+        if target is None or ADMIN in target.roles or actor.actions.denies("impersonate", name):
             return None
+        if actor.actions.allows("impersonate", name):
+            return target
         granted = (self.roles[role].impersonates for role in actor.roles if role in self.roles)
         return target if any(ALL_USERS in uids or target.uid in uids for uids in granted) else None
 
@@ -113,25 +125,21 @@ class Principals:
     ) -> Principal:
         """Return a user with ``PUBLIC`` and those of ``roles`` that exist. ``id`` is its uid."""
         held = (*(role for role in roles if role != PUBLIC and role in self.roles), PUBLIC)
-        is_admin = ADMIN in held
-        found = self._effective.get((held, home))
+        user = Principal(name, id, held, is_admin=ADMIN in held, is_user=True, home=home, uid=id)
+        return self.effective(held, home).given_to(user)
+
+    def effective(self, roles: tuple[str, ...], home: str | None) -> Effective:
+        found = self._effective.get((roles, home))
         if found is None:
             if len(self._effective) >= _ROLE_SETS_MAX:
                 self._effective.clear()
-            found = self._effective[held, home] = effective(
-                (self.roles[role] for role in held), home or DEFAULT_HOME, is_admin=is_admin
+            found = self._effective[roles, home] = effective(
+                (self.roles[role] for role in roles if role in self.roles),
+                home or DEFAULT_HOME,
+                is_admin=ADMIN in roles,
+                opts_in=self.restricted_writes,
             )
-        return Principal(
-            name,
-            id,
-            held,
-            found.privileges,
-            is_admin=is_admin,
-            is_user=True,
-            home=home,
-            uid=id,
-            policies=found.policies,
-        )
+        return found
 
     def _resolve_token(self, login: Principal, token: TokenRoles) -> Principal | None:
         if token.must_exist and any(role not in self.roles for role in token.names):
@@ -141,8 +149,8 @@ class Principals:
         principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
         if token.omits_groups:
             roles = [self.roles[PUBLIC], *self._possible_denials(token)]
-            found = effective(roles, DEFAULT_HOME, is_admin=False)
-            principal = replace(principal, privileges=found.privileges, policies=found.policies)
+            found = effective(roles, DEFAULT_HOME, opts_in=self.restricted_writes)
+            principal = found.given_to(principal)
         self._of_tokens[token] = principal
         return principal
 
@@ -153,19 +161,16 @@ class Principals:
         """
         possible = token.possible
         for name in possible if possible is not None and possible <= {*self.roles} else self.roles:
-            denials = tuple(rule for rule in self.roles[name].rules if rule.is_denial)
-            yield UserRole(name, rules=denials)
+            role = self.roles[name]
+            denials = (rule for rule in role.rules + role.action_rules if rule.is_denial)
+            if name != PUBLIC:  # reduced, it would regain its default grants
+                yield UserRole(name).changed(denials)
 
     def _resolve(self, user: User) -> Principal:
         principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)
         if user.must_change_password:
-            principal = replace(
-                principal,
-                privileges={ALL_DATABASES: frozenset()},
-                policies={},
-                is_admin=False,
-                must_change_password=True,
-            )
+            principal = replace(principal, is_admin=False, must_change_password=True)
+            principal = self.effective((), None).given_to(principal)
         return replace(principal, password_id=user.password.salt, uid=user.effective_uid)
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
+from copy import copy
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
@@ -23,6 +24,7 @@ from msgspec.structs import replace
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.logins import Logins, source_of
 from cluster_core.catalog.access.password_hasher import PasswordHasher
+from cluster_core.catalog.access.role_rules import changed, with_user_renamed
 from cluster_core.catalog.credentials import (
     ADMIN,
     ALL_USERS,
@@ -34,9 +36,9 @@ from cluster_core.catalog.credentials import (
     ROLES_MAX,
     USERS_MAX,
     Accounts,
+    ActionRule,
     Credentials,
     Grant,
-    Rule,
     User,
     UserRole,
 )
@@ -53,7 +55,6 @@ from cluster_core.common.security.principals import (
     ALL_DATABASES,
     UNRESTRICTED,
     USER_PREFIX,
-    Privilege,
 )
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
 
@@ -98,11 +99,11 @@ class _Draft:
         self.users[user.name] = user
 
     def remove_user(self, name: str) -> None:
-        """Remove a user, and the grants to impersonate it."""
+        """Remove a user, and the grants that name it."""
         uid = self.user(name).effective_uid
         del self.users[name]
         for role in self.roles.values():
-            self.set_targets(role, set(role.impersonates) - {uid})
+            self.set_targets(with_user_renamed(role, name, None), set(role.impersonates) - {uid})
 
     def set_targets(self, role: UserRole, uids: Iterable[str]) -> None:
         self.roles[role.name] = replace(role, impersonates=tuple(sorted(uids)))
@@ -138,6 +139,16 @@ class Users:
         self._hasher = hasher
         self._random = random
         self._cost = cost
+        self._check: Callable[[Accounts, Accounts], None] | None = None
+
+    def checked_by(self, check: Callable[[Accounts, Accounts], None]) -> Users:
+        """Return a view that passes the accounts before and after each change to ``check``.
+
+        That is part of the compare-and-swap, so an error that it raises prevents the change.
+        """
+        view = copy(self)
+        view._check = check
+        return view
 
     # Listings.
 
@@ -276,6 +287,8 @@ class Users:
                 renamed = replace(user, name=new_name, uid=uid)
                 draft.add_user(renamed)
                 del draft.users[name]
+                for role in draft.roles.values():
+                    draft.roles[role.name] = with_user_renamed(role, name, new_name)
 
         is_changed = await self._change(rename, deadline)
         is_own = client is not None and _is_own(name, client)
@@ -367,62 +380,28 @@ class Users:
 
     # Privileges.
 
-    async def grant(
-        self,
-        privileges: Sequence[Privilege],
-        databases: Sequence[str],
-        roles: Sequence[str],
-        deadline: float,
-    ) -> bool:
-        """Grant privileges on databases, each a name, ALL_DATABASES or HOME_DATABASE."""
-        return await self.change_rules(_grants(privileges, databases), roles, deadline)
-
-    async def revoke(
-        self,
-        privileges: Sequence[Privilege],
-        databases: Sequence[str],
-        roles: Sequence[str],
-        deadline: float,
-    ) -> bool:
-        """Remove exactly these grants. One on ALL_DATABASES is distinct from one on a name."""
-        revoked = _grants(privileges, databases)
-        return await self.change_rules(revoked, roles, deadline, revokes=True)
-
     async def change_rules(
         self,
-        rules: Collection[Grant | Rule],
+        rules: Collection[ActionRule],
         roles: Sequence[str],
         deadline: float,
         *,
         revokes: bool = False,
     ) -> bool:
         """Add grants and denials to roles, or remove exactly these."""
-        if ADMIN in roles:
+        if ADMIN in roles and any(rule.action != "impersonate" for rule in rules):
             raise InvalidRequest(f"The role {ADMIN} always has every privilege")
+        by_uid = {rule for rule in rules if rule.action == "impersonate" and not rule.is_denial}
+        others = set(rules) - by_uid
 
         def edit(draft: _Draft) -> None:
-            for role in map(draft.role, roles):
-                draft.roles[role.name] = role.changed(rules, revokes=revokes)
-
-        return await self._change(edit, deadline)
-
-    async def change_impersonation(
-        self,
-        users: Sequence[str] | None,
-        roles: Sequence[str],
-        deadline: float,
-        *,
-        revokes: bool = False,
-    ) -> bool:
-        """Grant or revoke the impersonation of ``users``. None stands for ``*``."""
-
-        def edit(draft: _Draft) -> None:
-            uids = (
-                {ALL_USERS} if users is None else {draft.user(name).effective_uid for name in users}
-            )
-            for role in map(draft.role, roles):
-                held = set(role.impersonates)
-                draft.set_targets(role, held - uids if revokes else held | uids)
+            for role in map(draft.role, dict.fromkeys(roles)):
+                lifted = {rule.name for rule in others.intersection(role.action_rules)}
+                dropped = lifted - {"", *draft.users}  # a denial outlasts its user
+                names = sorted({rule.name for rule in by_uid} - dropped)
+                uids = {draft.user(name).effective_uid if name else ALL_USERS for name in names}
+                held, edited = set(role.impersonates), changed(role, others, revokes=revokes)
+                draft.set_targets(edited, held - uids if revokes else held | uids)
 
         return await self._change(edit, deadline)
 
@@ -433,7 +412,10 @@ class Users:
             draft = _Draft(users, accounts.roles_by_name(), before.is_open)
             edit(draft)
             roles = (role for role in draft.roles.values() if role != BUILT_IN_ROLES.get(role.name))
-            return replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
+            after = replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
+            if self._check is not None:
+                self._check(accounts, after)
+            return after
 
         return await self._table.change_accounts(edited, deadline)
 
@@ -501,9 +483,3 @@ def _database_name(name: str) -> str:
 def database_scope(name: str) -> str:
     """Return the stored form of a privilege's database. Raises InvalidRequest."""
     return name if name in (ALL_DATABASES, HOME_DATABASE) else _database_name(name)
-
-
-def _grants(privileges: Sequence[Privilege], databases: Sequence[str]) -> set[Grant]:
-    return {
-        Grant(database_scope(name), privilege) for name in databases for privilege in privileges
-    }

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Literal, NamedTuple, Protocol
 
 from cluster_core.common.reports.activity import ClientInfo
 
-__all__ = ["COMPATIBLE_VERSION", "Administration", "Deployment", "Setting"]
+__all__ = ["COMPATIBLE_VERSION", "Administration", "Deployment", "Notice", "Setting"]
 
 COMPATIBLE_VERSION: Final = "5.26.0"
 """The Neo4j version in ``dbms.components()``, from which libraries choose their dialect."""
+
+Notice = Literal["already assigned", "not assigned", "lost", "surprise"]
+"""The kind of a notification about an administration command."""
 
 
 class Setting(NamedTuple):
@@ -35,7 +38,7 @@ class Administration(Protocol):
         arguments: Mapping[str, Any],
         client: ClientInfo,
         deadline: float,
-        warn: Callable[[str], None],
+        notify: Callable[[Notice, str], None],
     ) -> bool:
         """Execute an authorized command atomically. Return False if it changed nothing."""
         ...

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster_core.catalog.access.users import Users
+from cluster_core.catalog.credentials import ADMIN, Accounts, User
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request
@@ -15,9 +16,11 @@ from cluster_core.coordinator.administration.databases import (
     create_database,
     drop_database,
 )
-from cluster_core.coordinator.administration.privileges import change_privilege, deny_privilege
+from cluster_core.coordinator.administration.notices import review_accounts
+from cluster_core.coordinator.administration.privileges import change_privilege
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
+from cluster_core.cypher.requirements import OWN_PASSWORD
+from cluster_core.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound
 
 __all__ = ["execute"]
 
@@ -33,9 +36,7 @@ _FLAGS: Final = frozenset(
     )
 )
 """The arguments that keywords give. Any other may come from a parameter."""
-_LISTS: Final = frozenset(
-    ("roles", "users", "databases", "privileges", "verbs", "elements", "names", "keys")
-)
+_LISTS: Final = frozenset(("roles", "users", "databases", "verbs", "elements", "names", "keys"))
 _NAME_SHOWN_MAX: Final = 64
 
 
@@ -72,7 +73,7 @@ _COMMANDS: Final = {
     "GRANT ROLE": _Command("grant role", partial(_of_role, Users.grant_roles)),
     "REVOKE ROLE": _Command("revoke role", partial(_of_role, Users.revoke_roles)),
     "GRANT PRIVILEGE": _Command("grant privilege", change_privilege),
-    "DENY PRIVILEGE": _Command("deny privilege", deny_privilege),
+    "DENY PRIVILEGE": _Command("deny privilege", change_privilege),
     "REVOKE PRIVILEGE": _Command("revoke privilege", partial(change_privilege, revokes=True)),
     "CREATE DATABASE": _Command("create the specified database", create_database),
     "ALTER DATABASE": _Command("alter the specified database", alter_database),
@@ -90,10 +91,34 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
     command = _COMMANDS[name]
     await require_level(name, request)
     try:
-        return await command.change(request, **arguments)
+        return await _reviewed(name, arguments, request)
     except (DatabaseExists, DatabaseNotFound):
         raise
     except (AlreadyExists, InvalidRequest, NotFound) as error:
         subject = f" '{arguments['name'][:_NAME_SHOWN_MAX]}'" if "name" in arguments else ""
         reason = error.detail.replace(subject, "") if subject else error.detail
         raise argument_error(f"Failed to {command.action}{subject}: {reason}.") from None
+
+
+async def _reviewed(name: str, arguments: Mapping[str, Any], request: Request) -> bool:
+    """Keep a delegate away from the administrators, and report the indirect effects."""
+    is_delegated = not request.client.is_admin and name != OWN_PASSWORD
+    attempts: list[tuple[Accounts, Accounts]] = []
+
+    def check(before: Accounts, after: Accounts) -> None:
+        if is_delegated and _administrators(before) != _administrators(after):
+            raise Forbidden(
+                f"Permission denied: only an administrator may assign the role {ADMIN}, or change "
+                "a user who has it"
+            )
+        attempts.append((before, after))
+
+    catalog = request.catalog._replace(users=request.catalog.users.checked_by(check))
+    is_changed = await _COMMANDS[name].change(request._replace(catalog=catalog), **arguments)
+    if attempts:
+        await review_accounts(request, name, arguments, *attempts[-1])
+    return is_changed
+
+
+def _administrators(accounts: Accounts) -> set[User]:
+    return {user for user in accounts.users if ADMIN in user.roles}

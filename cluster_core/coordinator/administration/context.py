@@ -10,6 +10,7 @@ from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.deployment import Notice
 
 __all__ = ["Catalog", "Request", "Row"]
 
@@ -26,11 +27,12 @@ class Catalog(NamedTuple):
     bolt_address: Callable[[], str | None]
     is_writable: Callable[[int], bool]
     """Takes a database's id. False on a standby, on a fenced primary and during a restore."""
+    has_single_sign_on: Callable[[], bool]
 
 
 class Request(NamedTuple):
     catalog: Catalog
     client: ClientInfo
     deadline: float
-    warn: Callable[[str], None] = lambda _description: None
-    """Adds a warning about lost privileges to the result of a command."""
+    notify: Callable[[Notice, str], None] = lambda _notice, _description: None
+    """Adds a notification to the result of a command."""

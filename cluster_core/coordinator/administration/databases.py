@@ -95,7 +95,7 @@ async def listed_databases(request: Request, *name: str | None) -> list[Row]:
     if None in name:
         raise type_error("the name of a database must be a string")
     known = await request.catalog.databases.recent(request.deadline)
-    rows = [_standard(request, info) for info in known if request.client.principal.sees(info.name)]
+    rows = [_standard(request, info) for info in known if request.client.principal.lists(info.name)]
     rows.append(_row(request, SYSTEM_DATABASE, "online", 0) | {"type": "system"})
     chosen = (row for row in rows if not name or row["name"] == str(name[0]).lower())
     return sorted(chosen, key=lambda row: row["name"])

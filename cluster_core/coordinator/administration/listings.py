@@ -1,6 +1,6 @@
 """The table of listings: the rows of each ``SHOW``, by the names of Neo4j's columns.
 
-``cypher/procedures/administration.py`` declares the columns, and which listings need an admin.
+``cypher/procedures/administration.py`` declares the columns, and the privileges of each listing.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ from cluster_core.catalog.access.users import (
 from cluster_core.catalog.credentials import (
     ADMIN,
     BUILT_IN_ROLES,
+    DBMS,
     Accounts,
     ApiKey,
     Credentials,
     Role,
 )
 from cluster_core.common.reports.activity import DATABASE
-from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal
+from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Permission, Principal
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases
@@ -84,6 +85,12 @@ async def _own_principal(request: Request) -> Principal:
         return client.principal
     keys = {key.id: key for key in _key_principals(await _credentials(request))}
     return keys.get(client.key_id) or Principal(client.username, client.key_id)
+
+
+def _may(request: Request, *actions: Permission) -> bool:
+    client, principal = request.client, request.client.principal
+    is_granted = all(principal.may(action, ALL_DATABASES) for action in actions)
+    return client.is_admin or (principal.is_user and is_granted)
 
 
 async def _current_user(request: Request) -> list[Row]:
@@ -147,15 +154,20 @@ async def _held_by_users(request: Request, names: list[Any] | None = None) -> li
         return [
             _Held(form_of_grant(Grant(database, privilege)), own.roles[0], own.name)
             for database, held in sorted(own.privileges.items())
-            for privilege in sorted(held)
+            for privilege in sorted(PRIVILEGES)
+            if privilege in held
         ]
     wanted = {own.name} if names is None else _names(names)
-    if not request.client.is_admin and not (own.is_user and wanted <= {own.name}):
-        raise Forbidden("Permission denied: the privileges of another user require the role admin")
+    sees_others = _may(request, "show_privilege", "show_user")
+    if not sees_others and not (own.is_user and wanted <= {own.name}):
+        raise Forbidden(
+            "Permission denied: the privileges of another user require the role admin, or SHOW "
+            "PRIVILEGE and SHOW USER ON DBMS"
+        )
     accounts = (await _credentials(request)).accounts
     roles, user_names = accounts.roles_by_name(), accounts.user_names()
     holders: dict[str, Iterable[str]]
-    if own.token is not None and (names is None or not request.client.is_admin):
+    if own.token is not None and (names is None or not sees_others):
         holders = {own.name: own.roles}  # a native user of that name is someone else
     else:
         holders = {user.name: _roles_of(user) for user in _sorted_users(accounts)}
@@ -175,7 +187,7 @@ _Holders: TypeAlias = Callable[..., Awaitable[list[_Held]]]
 async def _privileges(holders: _Holders, request: Request, *names: list[Any]) -> list[Row]:
     return [
         {
-            "access": "DENIED" if form.is_denial else "GRANTED",
+            "access": form.access,
             "action": form.action,
             "resource": form.resource,
             "graph": "HOME" if form.database == HOME_DATABASE else form.database,
@@ -189,66 +201,50 @@ async def _privileges(holders: _Holders, request: Request, *names: list[Any]) ->
     ]
 
 
-def _command(verb: str, held: _Held) -> str:
-    """The commands of a user have the parameter ``$role``, to give another role the same grants."""
-    form = held.form
-    role = f"`{held.role}`" if held.user is None else "$role"
-    if verb == "GRANT":
-        return f"{form.verb} {form.text} TO {role}"
-    return f"REVOKE {form.verb} {form.text} FROM {role}"
-
-
 async def _commands(holders: _Holders, request: Request, verb: str, *names: list[Any]) -> list[Row]:
-    commands = {_command(verb, held) for held in await holders(request, *names)}
+    """The commands of a user have the parameter ``$role``, to give another role the same grants."""
+    commands = {
+        form.command(f"`{role}`" if user is None else "$role", undoes=verb == "REVOKE")
+        for form, role, user in await holders(request, *names)
+        if form.access != "REVOKED" or (verb == "GRANT" and user is None)
+    }
     return [{"command": command, "immutable": False} for command in sorted(commands)]
 
 
 # Who may call a procedure.
 
 
-def _executor(name: str, privileges: Iterable[str], *, is_admin: bool) -> Row:
-    return {"name": name, "privileges": {*privileges, *[ADMIN] * is_admin}}
+def _of_role(role: UserRole, principals: Principals) -> Principal:
+    """Return a principal with this role, and with the rules of ``PUBLIC`` on the DBMS."""
+    shared = tuple(rule for rule in principals.roles[PUBLIC].action_rules if rule.database == DBMS)
+    roles, is_admin = [role, UserRole(PUBLIC, action_rules=shared)], role.name == ADMIN
+    home = DATABASE if role.rules else HOME_DATABASE
+    found = effective(roles, home, is_admin=is_admin, opts_in=principals.restricted_writes)
+    return found.given_to(Principal(role.name, "", is_admin=is_admin))
 
 
-def _of_principal(principal: Principal, database: str) -> Row:
-    held: list[str] = [privilege for privilege in PRIVILEGES if principal.may(privilege, database)]
-    if principal.may("match", database):
-        held.append("match")
-    return _executor(principal.name, held, is_admin=principal.is_admin)
+async def _executors(request: Request, *user: str | None) -> list[Row]:
+    """List a principal for each role, or those of a user or key.
 
-
-def _of_role(role: UserRole, database: str) -> Row:
-    if role.rules:
-        privileges, policies = effective([role], DATABASE, is_admin=False)
-        return _of_principal(Principal(role.name, "", (), privileges, policies=policies), database)
-    held = (grant.privilege for grant in role.grants if grant.database in (ALL_DATABASES, database))
-    return _executor(role.name, held, is_admin=role.name == ADMIN)
-
-
-async def _executors(request: Request, database: str, *user: str | None) -> list[Row]:
-    """List the privileges on ``database`` of each role, or those of a user or key.
-
-    The roles include those of API keys. Only an admin sees the custom ones.
+    The roles include those of API keys. The custom ones need ``SHOW ROLE``.
     """
-    client = request.client
+    table, sees_users = request.catalog.credentials, _may(request, "show_user")
     if not user:
-        roles = request.catalog.credentials.principals(may_be_old=True).roles
-        keys = (key_principal(ApiKey("", role, role, b"", 0)) for role in get_args(Role))
-        rows = [_of_principal(key, database) for key in keys]
-        return rows + [
-            _of_role(role, database)
-            for role in roles.values()
-            if client.is_admin or role.name in BUILT_IN_ROLES
-        ]
-    if user[0] is None or (user[0] == client.username and not client.is_admin):
-        return [_of_principal(await _own_principal(request), database)]
-    if not client.is_admin:
+        known = table.principals(may_be_old=True)
+        roles = known.roles if _may(request, "show_role") else BUILT_IN_ROLES
+        found = [key_principal(ApiKey("", role, role, b"", 0)) for role in get_args(Role)]
+        found += [_of_role(known.roles[name], known) for name in roles]
+    elif user[0] is None or (user[0] == request.client.username and not request.client.is_admin):
+        found = [await _own_principal(request)]
+    elif sees_users:
+        credentials = await _credentials(request)
+        keys = _key_principals(credentials) if request.client.is_admin else []
+        found = [key for key in keys if key.name == user[0]]
+        if principal := table.resolved(credentials).of_user(user[0]):
+            found.append(principal)
+    else:
         raise argument_error("only an admin may ask about another user or API key")
-    credentials = await _credentials(request)
-    principals = [key for key in _key_principals(credentials) if key.name == user[0]]
-    if principal := Principals(credentials).of_user(user[0]):
-        principals.append(principal)
-    return [_of_principal(principal, database) for principal in principals]
+    return [{"principal": principal} for principal in found]
 
 
 LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {

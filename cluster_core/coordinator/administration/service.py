@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.deployment import Notice
 from cluster_core.coordinator.administration.commands import execute
 from cluster_core.coordinator.administration.context import Catalog, Request, Row
 from cluster_core.coordinator.administration.listings import LISTINGS
@@ -23,9 +24,9 @@ class CatalogAdministration:
         arguments: Mapping[str, Any],
         client: ClientInfo,
         deadline: float,
-        warn: Callable[[str], None],
+        notify: Callable[[Notice, str], None],
     ) -> bool:
-        return await execute(command, arguments, Request(self._catalog, client, deadline, warn))
+        return await execute(command, arguments, Request(self._catalog, client, deadline, notify))
 
     async def show(
         self, subject: str, arguments: Sequence[Any], client: ClientInfo, deadline: float

@@ -23,6 +23,7 @@ def bind_call(
     """A call that is ``alone`` is the whole statement, and may omit arguments and ``YIELD``."""
     if procedure is None:
         scope.info.procedures.append(procedure := _procedure(call))
+        scope.info.calls.add(("execute_procedure", procedure.name))
     arguments = _arguments(call, procedure, scope, alone=alone)
     if call.yields == "*" and not alone:
         message = "YIELD * is only allowed in a standalone CALL: list the columns"

@@ -18,7 +18,7 @@ from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Varia
 from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
 from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES, Procedure
-from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES, is_user_defined
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 from cluster_core.cypher.values import Kind
 
@@ -94,6 +94,8 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
 def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if call.name in ALIASES:
         call = replace(call, name=ALIASES[call.name])
+    if is_user_defined(call.name):
+        scope.info.calls.add(("execute_function", call.name))
     if call.name in ALL_AGGREGATES:
         return _aggregate(call, scope, lift)
     if call.name in GRAPH_FUNCTIONS and not call.distinct:

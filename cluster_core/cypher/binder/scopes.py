@@ -15,6 +15,7 @@ from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser.expressions import Expression, Slot, Variable
 from cluster_core.cypher.procedures import Procedure
+from cluster_core.cypher.requirements import Called
 from cluster_core.cypher.values import Kind
 
 __all__ = ["Scope", "StatementInfo", "suggestion"]
@@ -40,6 +41,7 @@ class StatementInfo:
     procedures: list[Procedure] = field(default_factory=list)
     privileges: set[str] | None = None
     """Those of its procedures and listings. None if it has neither."""
+    calls: set[Called] = field(default_factory=set)
     has_choices: bool = False
     """True if some pattern has several possible plans, so the planner needs statistics."""
     graphs: int = 0

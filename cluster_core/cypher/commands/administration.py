@@ -10,13 +10,14 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from cluster_core.common.reports.activity import SYSTEM_DATABASE
+from cluster_core.common.security.actions import ACTIONS, ADMINISTRATION
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Notification
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
-from cluster_core.cypher.parser.expressions import ListOf, Parameter
+from cluster_core.cypher.parser.expressions import Constant, ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
 from cluster_core.cypher.store import Store
@@ -26,6 +27,21 @@ from cluster_core.errors import Forbidden
 __all__ = ["AdministrationProgram"]
 
 _NAMING: Final = frozenset(("name", "new_name", "copy_of", "home", "roles", "users", "databases"))
+_ACTIONS: Final = {
+    **{ACTIONS[action].words: action for action in ADMINISTRATION},
+    "GRANT ROLE": "assign_role",
+    "REVOKE ROLE": "remove_role",
+    "GRANT PRIVILEGE": "assign_privilege",
+    "DENY PRIVILEGE": "assign_privilege",
+    "REVOKE PRIVILEGE": "remove_privilege",
+}
+"""The action of each command. One that is missing needs the role admin."""
+_USER_SETTINGS: Final = {
+    "password": "set_passwords",
+    "must_change_password": "set_passwords",
+    "is_suspended": "set_user_status",
+    "home": "set_user_home_database",
+}
 
 
 class AdministrationProgram:
@@ -49,11 +65,11 @@ class AdministrationProgram:
         self.access: Access = "read" if mode == "explain" else "schema"
         if self._arguments.requirements.privileges != ("access",):
             raise syntax_error("UnexpectedSyntax", "OPTIONS cannot read the graph", command.start)
-        is_own = command.name == OWN_PASSWORD
         self.requirements = Requirements(
-            () if is_own else (ADMIN,),
+            tuple(sorted(_privileges(command))),
             command=command.name,
             name_parameters=_name_parameters(command),
+            calls=self._arguments.requirements.calls,
         )
 
     async def run(
@@ -79,14 +95,32 @@ class AdministrationProgram:
         table = await self._arguments.run(store, parameters, function_context, governor)
         arguments = dict(zip(table.columns, table.rows[0], strict=True))
         waits = arguments.pop("waits", False)
-        is_changed = await store.administer(self._name, arguments)
+        notifications: list[Notification] = []
+        is_changed = await store.administer(self._name, arguments, notifications.append)
         (row,) = await store.listing("completion", ()) if waits else [{}]
         return Table(
             columns=[*row],
             rows=[[*row.values()]] if row else [],
             plan=plan,
             system_updates=int(is_changed),
+            notifications=notifications,
         )
+
+
+def _privileges(command: Administration) -> set[str]:
+    def has_flag(name: str) -> bool:
+        flag = command.arguments.get(name)
+        return isinstance(flag, Constant) and flag.value is True
+
+    if command.name == OWN_PASSWORD:
+        return set()
+    if command.name == "ALTER USER":
+        settings = *command.arguments, *["home"] * has_flag("removes_home")
+        return {_USER_SETTINGS[name] for name in settings if name in _USER_SETTINGS}
+    names = [command.name]
+    if has_flag("or_replace"):
+        names.append(command.name.replace("CREATE", "DROP"))
+    return {_ACTIONS.get(name, ADMIN) for name in names}
 
 
 def _name_parameters(command: Administration) -> tuple[str, ...]:

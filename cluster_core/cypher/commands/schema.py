@@ -38,15 +38,12 @@ class SchemaProgram:
         arguments = _arguments(command)
         self._arguments = None if arguments is None else prepare(arguments)
         self.access: Access = "read" if mode == "explain" else "schema"
-        changed = "constraint" if command.is_constraint else "index"
+        verb = "create" if isinstance(command, CreateIndex) else "drop"
+        action = f"{verb}_{'constraint' if command.is_constraint else 'index'}"
         # The options may hold a subquery.
-        privileges = {
-            "access",
-            *(self._arguments.requirements.privileges if self._arguments else ()),
-        }
-        self.requirements = Requirements.of(
-            privileges if mode == "explain" else privileges | {changed}
-        )
+        inner = self._arguments.requirements if self._arguments else Requirements()
+        privileges = {"access", *inner.privileges, *[action] * (mode != "explain")}
+        self.requirements = Requirements.of(privileges, inner.calls)
 
     async def run(
         self,

@@ -6,16 +6,23 @@ becomes the subject and the arguments of a listing (``procedures/administration.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from itertools import product
 from typing import Final, TypeAlias
 
 from cluster_core.cypher.errors import UnsupportedCommand
 from cluster_core.cypher.parser.clauses import Administration
+from cluster_core.cypher.parser.command_names import (
+    database_name,
+    name_list,
+    parameter,
+    simple_name,
+)
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
-from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf, Parameter
+from cluster_core.cypher.parser.expressions import Constant, Expression, MapOf
 from cluster_core.cypher.parser.lexer import END, NUMBER, PARAMETER, STRING
+from cluster_core.cypher.parser.privileges import NOT_IMMUTABLE, privilege
 from cluster_core.cypher.parser.token_stream import TokenStream
 from cluster_core.cypher.parser.unsupported import NO_DEFAULT_LANGUAGE
 
@@ -28,13 +35,13 @@ _Shown: TypeAlias = tuple[str, list[Expression]]
 def administration_command(parser: ExpressionParser) -> Administration | None:
     """Parse such a command, or return None without consuming a token.
 
-    ``CREATE user = (…)`` names a path, and is not one.
+    ``CREATE user = (…)`` names a path, and is not one. ``ROLE MANAGEMENT`` is a privilege.
     """
     start = parser.token.start
     keys = tuple(parser.keys[parser.position : parser.position + _WORDS_MAX + 1])
     for count in reversed(range(1, len(keys))):
         words = keys[:count]
-        if keys[count] == "=":
+        if keys[count] == "=" or keys[count - 1 : count + 2] == ("ROLE", "MANAGEMENT", "ON"):
             continue
         if words in _REFUSED:
             raise _unsupported(parser, _REFUSED[words])
@@ -52,26 +59,6 @@ def _unsupported(parser: TokenStream, message: str) -> UnsupportedCommand:
 # Names.
 
 
-def _parameter(parser: TokenStream) -> Parameter:
-    token = parser.take()
-    return Parameter(token.text, start=token.start, end=token.end)
-
-
-def _name(parser: TokenStream) -> Expression:
-    return _parameter(parser) if parser.key == PARAMETER else Constant(parser.whole(parser.name()))
-
-
-def _database(parser: TokenStream) -> Expression:
-    if parser.key == PARAMETER:
-        return _parameter(parser)
-    parts = parser.separated(lambda: parser.name("the name of a database"), ".")
-    return Constant(parser.whole(".".join(parts)))
-
-
-def _names(parser: TokenStream, read: Callable[[TokenStream], Expression] = _name) -> Expression:
-    return ListOf(parser.separated(lambda: read(parser)))
-
-
 def _accept_noun(parser: TokenStream, singular: str) -> bool:
     return parser.accept(singular) or parser.accept(f"{singular}S")
 
@@ -84,13 +71,13 @@ def _created(parser: TokenStream, name: Expression, *, replace: bool) -> _Argume
 
 
 def _existing(parser: TokenStream) -> _Arguments:
-    return {"name": _name(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    return {"name": simple_name(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
 
 
 def _renamed(parser: TokenStream) -> _Arguments:
     arguments = _existing(parser)
     parser.expect("TO")
-    return arguments | {"new_name": _name(parser)}
+    return arguments | {"new_name": simple_name(parser)}
 
 
 # Users and roles.
@@ -102,7 +89,7 @@ _ONLY_PASSWORDS: Final = (
 
 def _password(parser: TokenStream) -> Expression:
     if parser.key == PARAMETER:
-        return _parameter(parser)
+        return parameter(parser)
     if parser.key != STRING:
         raise parser.unexpected("a password as a string or a parameter")
     return Constant(parser.take().text)
@@ -126,7 +113,7 @@ def _user_setting(parser: TokenStream) -> _Arguments:
             _change_required(parser) if parser.accept("CHANGE") else {}
         )
     if parser.accept("HOME", "DATABASE"):
-        return {"home": _database(parser)}
+        return {"home": database_name(parser)}
     if not parser.accept("STATUS"):
         raise parser.unexpected("`PASSWORD`, `STATUS` or `HOME DATABASE`")
     if parser.key not in ("ACTIVE", "SUSPENDED"):
@@ -146,7 +133,7 @@ def _user_settings(parser: TokenStream) -> _Arguments:
 
 def _create_user(parser: TokenStream, *, replace: bool = False) -> _Arguments:
     parser.is_secret = True
-    arguments = _created(parser, _name(parser), replace=replace) | _user_settings(parser)
+    arguments = _created(parser, simple_name(parser), replace=replace) | _user_settings(parser)
     if "password" not in arguments:
         raise parser.unexpected("`SET PASSWORD`")
     return arguments
@@ -172,129 +159,16 @@ def _alter_current_user(parser: TokenStream) -> _Arguments:
 
 
 def _create_role(parser: TokenStream, *, replace: bool = False) -> _Arguments:
-    arguments = _created(parser, _name(parser), replace=replace)
-    return arguments | ({"copy_of": _name(parser)} if parser.accept("AS", "COPY", "OF") else {})
+    arguments = _created(parser, simple_name(parser), replace=replace)
+    return arguments | (
+        {"copy_of": simple_name(parser)} if parser.accept("AS", "COPY", "OF") else {}
+    )
 
 
 def _assignment(parser: TokenStream, preposition: str) -> _Arguments:
-    if parser.sees("MANAGEMENT", "ON"):
-        raise _unsupported(parser, _TOO_FINE)
-    roles = _names(parser)
+    roles = name_list(parser)
     parser.expect(preposition)
-    return {"roles": roles, "users": _names(parser)}
-
-
-# Privileges.
-
-_TOO_FINE: Final = (
-    "only these privileges exist: ACCESS, INDEX MANAGEMENT, CONSTRAINT MANAGEMENT and ALL ON "
-    "DATABASE, and WRITE and ALL ON GRAPH, each for whole databases; TRAVERSE, READ and MATCH ON "
-    "GRAPH, by label, type and property key; and IMPERSONATE ON DBMS"
-)
-_NOT_DENIED: Final = (
-    "DENY is supported only for TRAVERSE, READ and MATCH: otherwise a user may do only what a role "
-    "is granted, so revoke that instead"
-)
-_ELEMENTS: Final = {"NODE": ["nodes"], "RELATIONSHIP": ["edges"], "ELEMENT": ["nodes", "edges"]}
-_PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
-    (phrase, target): privileges
-    for target, privileges, phrases in (
-        ("DATABASE", ("access",), ["ACCESS"]),
-        ("DATABASE", ("index",), ["INDEX", "INDEXES", "INDEX MANAGEMENT", "INDEXES MANAGEMENT"]),
-        ("DATABASE", ("constraint",), ["CONSTRAINT", "CONSTRAINT MANAGEMENT"]),
-        ("DATABASE", ("constraint",), ["CONSTRAINTS", "CONSTRAINTS MANAGEMENT"]),
-        (
-            "DATABASE",
-            ("access", "index", "constraint"),
-            ["ALL", "ALL PRIVILEGES", "ALL DATABASE PRIVILEGES"],
-        ),
-        ("GRAPH", ("write",), ["WRITE"]),
-        ("GRAPH", ("read", "write"), ["ALL", "ALL PRIVILEGES", "ALL GRAPH PRIVILEGES"]),
-    )
-    for phrase in phrases
-}
-"""The privileges that the words before ``ON`` stand for, with the kind of target after it."""
-
-
-def _privilege(parser: TokenStream, preposition: str, verbs: Sequence[str]) -> _Arguments:
-    """``verbs`` tell if it is about grants, denials, or both, as a plain ``REVOKE`` is."""
-    if parser.key in ("TRAVERSE", "READ", "MATCH"):
-        arguments = _read_privilege(parser) | {"verbs": _constants(verbs)}
-    elif "GRANT" not in verbs:
-        raise _unsupported(parser, _NOT_DENIED)
-    elif parser.accept("IMPERSONATE"):
-        arguments = _impersonation(parser)
-    else:
-        arguments = _database_privilege(parser)
-    if parser.key.removesuffix("S") in (*_ELEMENTS, "FOR"):
-        raise _unsupported(parser, _TOO_FINE)
-    parser.expect(preposition)
-    return arguments | {"roles": _names(parser)}
-
-
-def _read_privilege(parser: TokenStream) -> _Arguments:
-    action, keys, names = parser.take().key.lower(), [""], [""]
-    if action != "traverse":
-        parser.expect("{")
-        keys = _names_or_all(parser, "a property key")
-        parser.expect("}")
-    parser.expect("ON")
-    is_home = parser.accept("HOME")
-    if not _accept_noun(parser, "GRAPH"):
-        raise _unsupported(parser, _TOO_FINE)
-    scope = _scope(parser, is_home=is_home)
-    if elements := _ELEMENTS.get(parser.key.removesuffix("S")):
-        parser.take()
-        names = _names_or_all(parser, "a label, a type")
-        parser.accept("(", "*", ")")
-    return scope | {
-        "action": Constant(action),
-        "elements": _constants(elements or _ELEMENTS["ELEMENT"]),
-        "names": _constants(names),
-        "keys": _constants(keys),
-    }
-
-
-def _names_or_all(parser: TokenStream, what: str) -> list[str]:
-    """``*`` becomes the empty name, because a backticked asterisk is an ordinary one."""
-    if parser.accept("*"):
-        return [""]
-    return parser.separated(lambda: parser.whole(parser.name(f"{what} or `*`")))
-
-
-def _impersonation(parser: TokenStream) -> _Arguments:
-    arguments: _Arguments = {"scope": Constant("dbms")}
-    if not parser.accept("(", "*", ")") and parser.accept("("):
-        arguments["users"] = _names(parser)
-        parser.expect(")")
-    elif parser.key != "ON":
-        raise parser.unexpected("`ON`, or users in parentheses")
-    parser.expect("ON", "DBMS")
-    return arguments
-
-
-def _database_privilege(parser: TokenStream) -> _Arguments:
-    too_fine, words = _unsupported(parser, _TOO_FINE), []
-    while parser.key not in ("ON", END):
-        words.append(parser.take().key)
-    if not parser.accept("ON"):
-        raise parser.unexpected("`ON` after a privilege, or `ROLE` before the names of roles")
-    is_home = parser.accept("HOME")
-    privileges = _PRIVILEGES.get((" ".join(words), parser.key.removesuffix("S")))
-    if privileges is None:
-        raise too_fine
-    parser.take()
-    return _scope(parser, is_home=is_home) | {"privileges": _constants(privileges)}
-
-
-def _scope(parser: TokenStream, *, is_home: bool) -> _Arguments:
-    if is_home or parser.accept("*"):
-        return {"scope": Constant("home" if is_home else "all")}
-    return {"databases": _names(parser, _database)}
-
-
-def _constants(texts: Sequence[str]) -> Expression:
-    return ListOf([Constant(text) for text in texts])
+    return {"roles": roles, "users": name_list(parser)}
 
 
 # Databases.
@@ -314,7 +188,7 @@ def _waiting(parser: TokenStream) -> _Arguments:
 
 
 def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arguments:
-    arguments = _created(parser, _database(parser), replace=replace)
+    arguments = _created(parser, database_name(parser), replace=replace)
     if parser.key == "TOPOLOGY":
         raise _unsupported(parser, "every database has the cluster's replication factor")
     arguments["options"] = MapOf([], [])
@@ -326,7 +200,10 @@ def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arg
 
 
 def _alter_database(parser: TokenStream) -> _Arguments:
-    arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    arguments = {
+        "name": database_name(parser),
+        "if_exists": Constant(parser.accept("IF", "EXISTS")),
+    }
     if parser.accept("SET", "DEFAULT", "LANGUAGE"):
         raise _unsupported(parser, NO_DEFAULT_LANGUAGE)
     if not parser.accept("SET", "OPTION", "TXLOGENRICHMENT"):
@@ -342,11 +219,14 @@ def _alter_dbms(parser: TokenStream) -> _Arguments:
 def _string(parser: TokenStream) -> Expression:
     if parser.key not in (STRING, PARAMETER):
         raise parser.unexpected("a string or a parameter")
-    return _parameter(parser) if parser.key == PARAMETER else Constant(parser.take().text)
+    return parameter(parser) if parser.key == PARAMETER else Constant(parser.take().text)
 
 
 def _drop_database(parser: TokenStream) -> _Arguments:
-    arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    arguments = {
+        "name": database_name(parser),
+        "if_exists": Constant(parser.accept("IF", "EXISTS")),
+    }
     for words in (("RESTRICT",), ("CASCADE", "ALIAS"), ("CASCADE", "ALIASES")):
         parser.accept(*words)  # there are no aliases
     if parser.key == "DUMP":
@@ -380,12 +260,12 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     "REVOKE ROLE": dict.fromkeys(
         ("REVOKE ROLE", "REVOKE ROLES"), partial(_assignment, preposition="FROM")
     ),
-    "GRANT PRIVILEGE": {"GRANT": partial(_privilege, preposition="TO", verbs=["GRANT"])},
-    "DENY PRIVILEGE": {"DENY": partial(_privilege, preposition="TO", verbs=["DENY"])},
+    "GRANT PRIVILEGE": {"GRANT": partial(privilege, preposition="TO", verbs=["GRANT"])},
+    "DENY PRIVILEGE": {"DENY": partial(privilege, preposition="TO", verbs=["DENY"])},
     "REVOKE PRIVILEGE": {
-        "REVOKE": partial(_privilege, preposition="FROM", verbs=["GRANT", "DENY"]),
-        "REVOKE GRANT": partial(_privilege, preposition="FROM", verbs=["GRANT"]),
-        "REVOKE DENY": partial(_privilege, preposition="FROM", verbs=["DENY"]),
+        "REVOKE": partial(privilege, preposition="FROM", verbs=["GRANT", "DENY"]),
+        "REVOKE GRANT": partial(privilege, preposition="FROM", verbs=["GRANT"]),
+        "REVOKE DENY": partial(privilege, preposition="FROM", verbs=["DENY"]),
     },
     "CREATE DATABASE": {
         "CREATE DATABASE": _create_database,
@@ -404,10 +284,12 @@ _REFUSALS: Final = {
         *product(_VERBS, ("COMPOSITE DATABASE",)),
         *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),
     ),
-    "immutable privileges and roles are not supported": (
+    NOT_IMMUTABLE: (
         *product(("GRANT", "DENY", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
     ),
-    _TOO_FINE: (*product(("SHOW SUPPORTED",), ("PRIVILEGE", "PRIVILEGES")),),
+    "SHOW SUPPORTED PRIVILEGES is not supported: the manual lists them": (
+        *product(("SHOW SUPPORTED",), ("PRIVILEGE", "PRIVILEGES")),
+    ),
     "servers are managed with the `kotoba` command, not with Cypher": (
         *product((*_VERBS, "SHOW", "ENABLE"), ("SERVER", "SERVERS")),
         *product(("DEALLOCATE", "REALLOCATE", "DRYRUN")),
@@ -442,14 +324,14 @@ def shown_administration(parser: TokenStream) -> _Shown | None:
         return "home database", []
     if _accept_noun(parser, "DATABASE"):
         has_name = parser.key not in (END, ";", "YIELD", "WHERE")
-        return "databases", [_database(parser)] if has_name else []
+        return "databases", [database_name(parser)] if has_name else []
     if _accept_noun(parser, "USER"):
         return _shown_users(parser)
     is_populated = parser.accept("POPULATED")
     is_all = not is_populated and parser.accept("ALL")
     if _accept_noun(parser, "ROLE"):
         if not (is_populated or is_all) and parser.keys[parser.position + 1] in _AFTER_NAME:
-            return _shown_privileges(parser, "role", [_names(parser)])
+            return _shown_privileges(parser, "role", [name_list(parser)])
         has_members = parser.accept("WITH", "USERS") or parser.accept("WITH", "USER")
         return "roles with users" if has_members else "roles", [Constant(is_populated)]
     if not is_populated and parser.key in ("PRIVILEGE", "PRIVILEGES"):
@@ -462,7 +344,7 @@ def _shown_users(parser: TokenStream) -> _Shown:
     if parser.accept("WITH", "AUTH"):
         return "users with auth", []
     if parser.keys[parser.position + 1] in _AFTER_NAME:
-        return _shown_privileges(parser, "user", [_names(parser)])
+        return _shown_privileges(parser, "user", [name_list(parser)])
     return _shown_privileges(parser, "user", []) if parser.key in _AFTER_NAME else ("users", [])
 
 

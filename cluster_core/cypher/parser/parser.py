@@ -373,8 +373,7 @@ def _shown_routines(parser: TokenStream) -> tuple[str, list[Expression]] | None:
     start = parser.position
     is_built_in = next((it for words, it in _ORIGINS.items() if parser.accept(*words)), None)
     if parser.accept("FUNCTION") or parser.accept("FUNCTIONS"):
-        _executable_by(parser)  # everyone may call every function
-        return "functions", [Constant(is_built_in)]
+        return "functions", [Constant(is_built_in), *_executable_by(parser)]
     if is_built_in is not None:
         raise parser.unexpected("`FUNCTIONS`")
     if parser.accept("PROCEDURE") or parser.accept("PROCEDURES"):

@@ -12,6 +12,7 @@ from typing import Final, Self
 from msgspec import Struct
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.binder.review import review
 from cluster_core.cypher.binder.scopes import StatementInfo
@@ -86,6 +87,7 @@ class PreparedQuery:
         bound, info = self.general.query, self.general.info
         self.runs_algorithm = any(called.name.startswith(_ALGORITHMS) for called in info.procedures)
         self.columns = tuple(bound.columns)
+        calls = () if mode == "explain" else info.calls
         self.review = review(query, info, text)
         starts_with_only_write = bound.writes and self._starts_with_only_write()
         self.node_usage = node_usage(bound, info)
@@ -98,7 +100,7 @@ class PreparedQuery:
         self.in_transactions = info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = info.reads_files and mode != "explain"
         batching = sum(called.in_transactions for called in info.procedures)
-        self.requirements = Requirements.of(_privileges(info, mode))
+        self.requirements = Requirements.of(_privileges(info, mode), calls)
         self.is_autonomous = self.in_transactions and batching == info.writes_in_transactions
         self.may_batch = self.in_transactions or (self.access == "write" and starts_with_only_write)
 
@@ -145,8 +147,12 @@ def _privileges(info: StatementInfo, mode: str) -> set[str]:
     privileges = {"access"} if info.privileges is None else set(info.privileges)
     if info.graphs:
         privileges |= {"access", "match"}
-    if info.has_updates or info.reads_files:
+    if info.reads_files:
+        privileges |= {"access", "load"}
+    if info.has_updates:
         privileges |= {"access", "write"}
     if mode == "profile" and "match" in privileges:  # its counters include hidden data
         privileges.add("read")
-    return privileges & {"access", "match", "read"} if mode == "explain" else privileges
+    if mode == "explain":
+        privileges &= {"access", "match", "read", *SCHEMA_LISTINGS}
+    return privileges

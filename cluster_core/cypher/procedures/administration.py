@@ -53,7 +53,7 @@ def _listing(
     columns: Mapping[str, Kind],
     details: Collection[str] = (),
     *,
-    admin: bool = False,
+    needs: Collection[str] = (),
 ) -> tuple[str, Procedure]:
     """``details`` are the columns that only ``YIELD`` returns. Those that a row lacks are null."""
 
@@ -68,7 +68,7 @@ def _listing(
         body,
         optional=len(takes),
         privilege=None,
-        admin=admin,
+        also_needs=needs,
         brief=[name for name in columns if name not in details],
     )
 
@@ -88,18 +88,22 @@ _COMMANDS: Final = {"verb": _S, **_NAMES}
 
 SHOWN: Final = dict(
     (
-        _listing("users", {}, _USER, admin=True),
+        _listing("users", {}, _USER, needs=["show_user"]),
         _listing("current user", {}, _USER),
-        _listing("roles", {"populated": _B}, {"role": _S} | _IMMUTABLE, _IMMUTABLE, admin=True),
+        _listing(
+            "roles", {"populated": _B}, {"role": _S} | _IMMUTABLE, _IMMUTABLE, needs=["show_role"]
+        ),
         _listing(
             "roles with users",
             {"populated": _B},
             {"role": _S, "member": _S} | _IMMUTABLE,
             _IMMUTABLE,
-            admin=True,
+            needs=["show_role", "show_user"],
         ),
-        _listing("role privileges", _NAMES, _PRIVILEGE, admin=True),
-        _listing("role privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE, admin=True),
+        _listing("role privileges", _NAMES, _PRIVILEGE, needs=["show_privilege"]),
+        _listing(
+            "role privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE, needs=["show_privilege"]
+        ),
         _listing("user privileges", _NAMES, _PRIVILEGE | {"user": _S}),
         _listing("user privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE),
         _listing("databases", {"name": _S}, _DATABASE, _DATABASE_DETAILS),
@@ -113,7 +117,7 @@ SHOWN["users with auth"] = Procedure(
     _USER | {"provider": _S, "auth": Kind.MAP},
     _users_with_auth,
     privilege=None,
-    admin=True,
+    also_needs=["show_user"],
 )
 
 

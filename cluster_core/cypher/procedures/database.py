@@ -55,6 +55,10 @@ async def _routing_table(store: Store, context: Datum, database: str | None) -> 
     return [[table["ttl"], table["servers"]]]
 
 
+async def _create_name(_store: Store, _name: Datum) -> Records:
+    return []
+
+
 async def _ping(store: Store) -> Records:
     return [[True]]
 
@@ -83,6 +87,22 @@ TABLE: Final = (
         {"propertyKey": _TEXT},
         _property_keys,
         "Lists the property keys, from a sample of each label and type.",
+    ),
+    *(
+        Procedure(
+            f"db.create{noun}",
+            {f"new{noun}": _TEXT},
+            {},
+            _create_name,
+            "Does nothing, because a name needs no declaration.",
+            writes=True,
+            privilege=action,
+        )
+        for noun, action in (
+            ("Label", "create_label"),
+            ("RelationshipType", "create_reltype"),
+            ("Property", "create_propertykey"),
+        )
     ),
     Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Returns true.", privilege=None),
     Procedure(

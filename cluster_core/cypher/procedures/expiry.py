@@ -130,7 +130,7 @@ TABLE: Final = (
         "Has the elements of a range index deleted once their value plus a duration has passed.",
         {},
         writes=True,
-        privilege="index",
+        privilege="create_index",
     ),
     built_in(
         "kotoba.expiry.remove",
@@ -139,7 +139,7 @@ TABLE: Final = (
         _remove,
         "Ends the expiry policy of an index.",
         writes=True,
-        privilege="index",
+        privilege="drop_index",
     ),
     built_in(
         "kotoba.expiry.list",
@@ -155,5 +155,6 @@ TABLE: Final = (
         },
         _list,
         "Lists the expiry policies, with their progress.",
+        also_needs=["show_index"],
     ),
 )

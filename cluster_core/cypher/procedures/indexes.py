@@ -163,7 +163,7 @@ def _show(subject: str, columns: _Columns, kind_of: Callable[[Index], str], end:
         {name: kind for name, (kind, _) in columns.items()},
         partial(_listing, columns, kind_of),
         takes_invocation=True,
-        privilege="match",
+        privilege="show_index" if subject == "INDEXES" else "show_constraint",
         brief=names[: names.index(end)],
     )
 

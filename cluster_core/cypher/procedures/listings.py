@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from cluster_core.common.reports.deployment import Setting
+from cluster_core.common.security.actions import SCHEMA_CHANGES
+from cluster_core.common.security.principals import Principal
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS, Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.functions.special_forms import SPECIAL_FORMS
 from cluster_core.cypher.procedures.arguments import strings
-from cluster_core.cypher.procedures.registry import ALL_AGGREGATES, GRAPH_FUNCTIONS, PROCEDURES
+from cluster_core.cypher.procedures.registry import (
+    ALL_AGGREGATES,
+    GRAPH_FUNCTIONS,
+    PROCEDURES,
+    is_user_defined,
+)
 from cluster_core.cypher.procedures.signatures import (
     Procedure,
     Records,
@@ -76,32 +85,47 @@ def _fields(kinds: Mapping[str, Kind], default_texts: Sequence[str] = ()) -> lis
     ]
 
 
-async def _executors(store: Services, *user: str | None) -> dict[str, set[str]]:
-    """Return the privileges on this database of each role that the client may know, or of ``user``.
+class _Executors:
+    """Roles, users or API keys, and the procedures and functions that they may call."""
 
-    None stands for the client itself.
-    """
-    executors: dict[str, set[str]] = {}
-    for row in await store.listing(
-        "executors", (store.deployment().database, *user)
-    ):  # keys may share a name
-        executors.setdefault(row["name"], set()).update(row["privileges"])
-    return {name: held | {"match"} if "read" in held else held for name, held in executors.items()}
+    def __init__(self, principals: list[Principal], database: str) -> None:
+        self._principals, self._database = principals, database
+
+    @classmethod
+    async def of(cls, store: Services, *user: str | None) -> _Executors:
+        """Return the roles that the client may know, or ``user``. None is the client itself."""
+        principals = [row["principal"] for row in await store.listing("executors", user)]
+        return cls(principals or [Principal("", "")], store.deployment().database)
+
+    def of_procedure(self, procedure: Procedure) -> list[str]:
+        return self._names(procedure.privileges, "execute_procedure", procedure.name)
+
+    def of_function(self, function: Signature, *needed: str) -> list[str]:
+        action = None if _is_built_in(function) else "execute_function"
+        return self._names(needed, action, function.name)
+
+    def _names(self, needed: Collection[str], action: str | None, name: str) -> list[str]:
+        allowed = {
+            principal.name
+            for principal in self._principals
+            if all(principal.may(privilege, self._database) for privilege in needed)
+            if action is None or principal.may_call(action, name)
+        }
+        names = dict.fromkeys(principal.name for principal in self._principals)
+        return [name for name in names if name in allowed]
 
 
 def _mode(procedure: Procedure) -> str:
     if procedure.writes:
-        return "WRITE" if "write" in procedure.privileges else "SCHEMA"
+        return "SCHEMA" if procedure.privilege in SCHEMA_CHANGES else "WRITE"
     return "DBMS" if procedure.name.startswith("dbms.") else "READ"
 
 
-def _procedure(it: Procedure, roles: Mapping[str, set[str]]) -> list[Datum]:
-    needed = it.privileges
+def _procedure(it: Procedure, roles: list[str]) -> list[Datum]:
     return [
-        *(it.name, it.description, _mode(it), "access" not in needed, it.signature),
+        *(it.name, it.description, _mode(it), "access" not in it.privileges, it.signature),
         *(_fields(it.takes, it.default_texts), _fields(it.gives), it.admin),
-        [role for role, held in roles.items() if needed <= held],
-        *([], False, None, {"deprecated": False}),
+        *(roles, [], False, None, {"deprecated": False}),
     ]
 
 
@@ -109,10 +133,9 @@ async def _procedures(store: Services, *user: str | None) -> Records:
     """With ``user``, list only those that the user or the API keys of this name may call."""
     procedures = [procedure for _, procedure in sorted(PROCEDURES.items())]
     if user:
-        held = set[str]().union(*(await _executors(store, *user)).values())
-        procedures = [procedure for procedure in procedures if procedure.privileges <= held]
-    roles = await _executors(store)
-    return (_procedure(procedure, roles) for procedure in procedures)
+        procedures = [*filter((await _Executors.of(store, *user)).of_procedure, procedures)]
+    roles = await _Executors.of(store)
+    return (_procedure(procedure, roles.of_procedure(procedure)) for procedure in procedures)
 
 
 def _function(it: Signature, roles: list[str]) -> list[Datum]:
@@ -128,10 +151,7 @@ def _function(it: Signature, roles: list[str]) -> list[Datum]:
 
 
 def _is_built_in(function: Signature) -> bool:
-    """Programs detect a library by looking for it among the user-defined functions."""
-    procedure = GRAPH_FUNCTIONS.get(function.name.lower())
-    is_plugin = procedure is not None and procedure.batch_body is not None
-    return not (is_plugin or function.name.startswith(("apoc.", "gds.")))
+    return not is_user_defined(function.name.lower())
 
 
 def _overloads(function: Signature) -> Iterator[Signature]:
@@ -143,16 +163,23 @@ def _overloads(function: Signature) -> Iterator[Signature]:
     yield function
 
 
-async def _functions(store: Services, is_built_in: bool | None) -> Records:
+async def _functions(store: Services, is_built_in: bool | None, *user: str | None) -> Records:
     waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
     overloads = {
         (it.name.lower(), len(it.takes)): it
         for function in (*(FUNCTIONS | ALL_AGGREGATES | waiting).values(), *SPECIAL_FORMS)
         for it in _overloads(function)
     }
-    functions = (it for _, it in sorted(overloads.items()))
-    roles = [role for role, held in (await _executors(store)).items() if "access" in held]
-    return (_function(it, roles) for it in functions if is_built_in in (None, _is_built_in(it)))
+    functions = [
+        function
+        for _, function in sorted(overloads.items())
+        if is_built_in in (None, _is_built_in(function))
+    ]
+    if user:
+        with suppress(CypherError):  # a client that may not ask about that user gets them all
+            functions = [*filter((await _Executors.of(store, *user)).of_function, functions)]
+    roles = await _Executors.of(store)
+    return (_function(function, roles.of_function(function, "access")) for function in functions)
 
 
 def _setting(it: Setting) -> list[Datum]:
@@ -181,9 +208,10 @@ SHOWN: Final = {
     ),
     "functions": Procedure(
         "SHOW FUNCTIONS",
-        {"isBuiltIn": _B},
+        {"isBuiltIn": _B, "user": _S},
         _FUNCTION,
         _functions,
+        optional=1,
         privilege=None,
         brief=["name", "category", "description", "aggregating"],  # the last as in earlier releases
     ),

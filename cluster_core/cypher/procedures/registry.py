@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.functions import AGGREGATES, Aggregate
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate
 from cluster_core.cypher.functions.apoc import aggregates as apoc_aggregates
 from cluster_core.cypher.procedures import (
     administration,
@@ -43,7 +43,15 @@ from cluster_core.cypher.procedures.gds import library as gds
 from cluster_core.cypher.procedures.restricted import with_least_privilege
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate, Procedure
 
-__all__ = ["ALL_AGGREGATES", "GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
+__all__ = [
+    "ALL_AGGREGATES",
+    "GRAPH_FUNCTIONS",
+    "PROCEDURES",
+    "is_user_defined",
+    "register",
+    "unregister",
+    "user_defined_functions",
+]
 
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: with_least_privilege(procedure)
@@ -66,6 +74,17 @@ ALL_AGGREGATES: Final[dict[str, Aggregate | ProceduralAggregate]] = {
     **{aggregate.name.lower(): aggregate for aggregate in apoc_aggregates.TABLE},
     gds.PROJECT.name: gds.PROJECT,
 }
+
+
+def is_user_defined(function: str) -> bool:
+    """Test a lower-case name. As in Neo4j, APOC and GDS count: programs detect them that way."""
+    procedure = GRAPH_FUNCTIONS.get(function)
+    is_plugin = procedure is not None and procedure.batch_body is not None
+    return is_plugin or function.startswith(("apoc.", "gds."))
+
+
+def user_defined_functions() -> list[str]:
+    return [*filter(is_user_defined, (*FUNCTIONS, *ALL_AGGREGATES, *GRAPH_FUNCTIONS))]
 
 
 def register(procedure: Procedure) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import Final
 
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.common.types import id_of
 from cluster_core.cypher.functions.apoc.virtual import VIRTUAL_VERSION
 from cluster_core.cypher.procedures.census import census_of
@@ -93,6 +94,7 @@ TABLE: Final = (
         GRAPH,
         _visualization,
         "Returns the labels and their connections as a virtual graph.",
+        also_needs=SCHEMA_LISTINGS,
     ),
     built_in(
         "db.schema.nodeTypeProperties",

@@ -158,7 +158,7 @@ TABLE: Final = (
         _create_node_index,
         "Creates a vector index on nodes, like CREATE VECTOR INDEX.",
         writes=True,
-        privilege="index",
+        privilege="create_index",
     ),
     Procedure(
         "db.index.fulltext.listAvailableAnalyzers",

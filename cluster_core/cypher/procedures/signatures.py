@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -10,6 +18,7 @@ from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.security.actions import DESCENDANTS, SCHEMA_CHANGES
 from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, DynamicOrder
 from cluster_core.cypher.functions import FunctionContext, Signature
 from cluster_core.cypher.functions.signatures import Meter, defaults_of, literals
@@ -35,6 +44,7 @@ __all__ = [
     "type_text",
 ]
 
+_DEFINITIONS: Final = SCHEMA_CHANGES | DESCENDANTS["token"]
 _TYPE_NAMES: Final = {
     Kind.LIST: "LIST<ANY>",
     Kind.TIME: "ZONED TIME",
@@ -164,6 +174,8 @@ class Procedure:
     """It follows paths, and so costs as much as a variable-length pattern."""
     privilege: str | None = "read"
     """The required privilege. With None the procedure uses no graph, and works on ``system``."""
+    also_needs: Collection[str] = ()
+    """Further privileges, such as those to list what it returns."""
     admin: bool = False
     """Only an admin may call it."""
     brief: Sequence[str] = ()
@@ -183,10 +195,12 @@ class Procedure:
     @property
     def privileges(self) -> set[str]:
         """All that a caller needs. A change of the schema is no write to the graph."""
-        privileges = {ADMIN} if self.admin else set()
+        privileges = {*self.also_needs, *[ADMIN] * self.admin}
         if self.privilege is not None:
             privileges |= {"access", self.privilege}
-        if self.reads_files or (self.writes and self.privilege not in ("index", "constraint")):
+        if self.reads_files:
+            privileges |= {"access", "load"}
+        if self.writes and self.privilege not in _DEFINITIONS:
             privileges |= {"access", "write"}
         return privileges
 

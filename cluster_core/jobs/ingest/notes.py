@@ -235,9 +235,9 @@ def _privileges(credentials: Credentials, users: Iterable[User]) -> Iterator[_Fa
 
 def _privilege(form: Form, role: str) -> _Fact:
     """A plain ``REVOKE`` of a grant to read would also remove its denial."""
-    subject = f"{'DENY ' * form.is_denial}{form.text} of the role {role}"
-    privilege, name = f"{form.verb} {form.text}", backticked(role)
-    return _fact(subject, f"{privilege} TO {name}", f"REVOKE {privilege} FROM {name}")
+    prefix = {"GRANTED": "", "DENIED": "DENY ", "REVOKED": "the revocation of "}[form.access]
+    subject, name = f"{prefix}{form.text} of the role {role}", backticked(role)
+    return _fact(subject, form.command(name), form.command(name, undoes=True))
 
 
 def _granted(subject: str, what: str, holder: str) -> _Fact:

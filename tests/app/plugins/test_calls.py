@@ -1,9 +1,11 @@
 """Tests of calls of plugins. Each test has many cases, because it has to start a worker."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
+from cluster_core.common.security.action_policy import ActionPolicy, NamedRule
 from cluster_core.errors import Forbidden, RequestError
 from kotoba_server.plugins.process import PluginProcess
 from tests.app.plugins.lab_server import column, lab_server, line_of
@@ -115,6 +117,16 @@ async def test_an_error_is_located_and_costs_neither_the_worker_nor_atomicity(su
                 await column(server, statement)
         assert await column(server, "MATCH (n) RETURN n") == []
         assert await column(server, "RETURN lab.pid()") == worker
+
+
+async def test_a_plugin_and_its_statements_need_the_privilege_to_execute():
+    client, only_read = client_of(denying()), NamedRule(False, "execute_procedure", "lab.read")
+    client.principal = replace(client.principal, actions=ActionPolicy(frozenset([only_read])))
+    async with lab_server() as server:
+        assert await column(server, "CALL lab.read('RETURN 1')", client=client) == [1]
+        for text in ("CALL db.labels()", "RETURN lab.pid()"):
+            with pytest.raises(Forbidden, match="EXECUTE"):
+                await column(server, f"CALL lab.read('{text}')", client=client)
 
 
 async def test_a_plugin_sees_only_what_a_restricted_user_may():

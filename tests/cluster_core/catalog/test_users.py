@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.catalog.access import logins, password_hasher
 from cluster_core.catalog.access import users as users_module
-from cluster_core.catalog.credentials import ApiKey
+from cluster_core.catalog.credentials import ActionRule, ApiKey
 from cluster_core.common.config import ClusterConfig, KeyConfig
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.scheduling.deadlines import within
@@ -100,13 +100,14 @@ async def test_privileges_add_up_over_roles_and_need_access():
         assert held(await create(cluster, "e", "editor"), "x") == {"access", "read", "write"}
         assert held(await create(cluster, "a", "architect"), "x") == set(PRIVILEGES)
         await users.create_role("clerk", soon())
-        await users.grant(["read", "write"], ["Shop", "other"], ["clerk"], soon())
+        await cluster.execute_cypher("GRANT ALL ON GRAPHS Shop, other TO clerk")
         ada = await create(cluster, "ada", "clerk", home="SHOP")
         assert held(ada, "shop") == {"access", "read", "write"}
         assert held(ada, "other") == held(ada, "neo4j") == set()
         await users.rename_role("clerk", "seller", soon())
-        assert await users.revoke(["read"], ["shop"], ["seller"], soon())
-        assert not await users.revoke(["read"], ["shop"], ["seller"], soon())
+        reads = [ActionRule("shop", False, "match", of) for of in ("nodes", "edges")]
+        assert await users.change_rules(reads, ["seller"], soon(), revokes=True)
+        assert not await users.change_rules(reads, ["seller"], soon(), revokes=True)
         assert held(cluster.renew_login(ada), "shop") == {"access"}
         await users.drop_role("seller", soon())
         assert cluster.renew_login(ada).roles == ("PUBLIC",)
@@ -124,8 +125,10 @@ async def test_invalid_commands_are_refused(monkeypatch):
             (NotFound, users.drop_user("ada", soon())),
             (NotFound, users.grant_roles(["missing"], ["root"], soon())),
             (InvalidRequest, users.drop_role("reader", soon())),
-            (InvalidRequest, users.revoke(["read"], ["*"], ["admin"], soon())),
-            (InvalidRequest, users.grant(["read"], ["../x"], ["reader"], soon())),
+            (
+                InvalidRequest,
+                users.change_rules([ActionRule("*", True, "write")], ["admin"], soon()),
+            ),
         ):
             with pytest.raises(error):
                 await command

@@ -17,6 +17,7 @@ from tests.documents import ROOT, blocks_of
     "page",
     [
         "start/data-model.md",
+        "operate/privileges.md",
         "operate/read-privileges.md",
         "use/administration.md",
         "use/algorithms.md",

@@ -13,6 +13,7 @@ from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.reports.activity import SYSTEM_DATABASE
+from cluster_core.common.security.actions import ADMINISTRATION, SCHEMA_CHANGES
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import PasswordChangeRequired, Terminated
 from kotoba_server.audit import AuditLog
@@ -38,7 +39,8 @@ if TYPE_CHECKING:
 __all__ = ["Access", "require_still"]
 
 _UNAUDITED: Final = nullcontext()
-_AUDITED: Final = frozenset(("index", "constraint", "admin"))
+_OF_CLUSTER: Final = ADMINISTRATION | {"admin"}
+_AUDITED: Final = SCHEMA_CHANGES | _OF_CLUSTER
 
 
 def require_still(identity: Principal, used: UsedPrivileges) -> None:
@@ -158,7 +160,7 @@ class Access:
             raise
         if writes := statement.program.access != "read":
             caller.may_write = True
-        caller.used |= {(name, database) for name in needs.privileges if name != "admin"}
+        caller.used |= {(name, database) for name in needs.privileges if name not in _OF_CLUSTER}
         if needs.command:
             given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)
             names = ", ".join(f"${name}={value}" for name, value in given if isinstance(value, str))

@@ -90,7 +90,7 @@ class Auditor:
             raise
         finally:
             # Any user can fail to change its password, and must not flood the log that way.
-            is_harmless = is_command and not identity.is_admin and 400 <= status < 500
+            is_harmless = is_command and not identity.administers and 400 <= status < 500
             text = masked(_LEADING_COMMENTS.sub("", text))
             self._log.administered(
                 caller, status, identity, text, names=names, is_change=writes and not is_harmless

@@ -15,7 +15,8 @@ from starlette.routing import BaseRoute, Match, Mount, compile_path
 from starlette.types import Scope
 
 from cluster_core.catalog.access.api_keys import Role
-from cluster_core.common.security.principals import ALL_DATABASES, Principal, Privilege
+from cluster_core.common.security.actions import ADMINISTRATION
+from cluster_core.common.security.principals import ALL_DATABASES, Permission, Principal
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 from kotoba_server.gateway.paths import path_of
 
@@ -56,7 +57,7 @@ class Need(NamedTuple):
 
     role: Role | None
     """The lowest role of an API key that meets it, or None if the route is public."""
-    privileges: tuple[Privilege, ...] = ()
+    privileges: tuple[Permission, ...] = ()
     """Required on the request's database."""
     may_be_old: bool = False
     """Serve the route even if this server's copy of the keys is too stale to rule out a revocation.
@@ -64,6 +65,11 @@ class Need(NamedTuple):
     """
     admits_restricted: bool = False
     """The route applies read policies, or shows nothing of a graph."""
+
+    @property
+    def administers(self) -> bool:
+        """True if it concerns the cluster, and not the request's database."""
+        return self.role == "admin" and ADMINISTRATION.issuperset(self.privileges)
 
 
 OPEN: Final = Need(None, admits_restricted=True)
@@ -80,7 +86,11 @@ SIGNED_IN: Final = Need("reader", admits_restricted=True)
 ACCESS: Final = Need("reader", ("access",), admits_restricted=True)
 READ: Final = Need("reader", ("read",))
 WRITE: Final = Need("writer", ("write",))
-SCHEMA: Final = Need("admin", ("index", "constraint"))
+SHOW_SCHEMA: Final = Need("reader", ("read", "show_index", "show_constraint"))
+CREATE_SCHEMA: Final = Need("admin", ("create_index", "create_constraint"))
+DROP_SCHEMA: Final = Need("admin", ("drop_index", "drop_constraint"))
+CREATE_DATABASE: Final = Need("admin", ("create_database",), admits_restricted=True)
+DROP_DATABASE: Final = Need("admin", ("drop_database",), admits_restricted=True)
 ADMIN: Final = Need("admin")
 """Administration of the cluster."""
 
@@ -132,15 +142,15 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     },
     ("POST", "/db/{database}/query/v2"): SIGNED_IN,
     ("POST", "/db/{database}/tx/commit"): SIGNED_IN,
-    ("GET", "/v1/indexes"): READ,
+    ("GET", "/v1/indexes"): SHOW_SCHEMA,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,
     ("POST", "/v1/operations/batch"): WRITE,
     ("POST", "/v1/transactions"): WRITE,
     ("DELETE", "/v1/nodes"): WRITE,
     ("DELETE", "/v1/edges"): WRITE,
-    ("POST", "/v1/indexes"): SCHEMA,
-    ("DELETE", "/v1/indexes/{label:text}/{property:text}"): SCHEMA,
+    ("POST", "/v1/indexes"): CREATE_SCHEMA,
+    ("DELETE", "/v1/indexes/{label:text}/{property:text}"): DROP_SCHEMA,
     ("DELETE", "/v1/members/{node_id}"): ADMIN,
     ("PATCH", "/v1/members/{node_id}"): ADMIN,
     ("POST", "/v1/rebalance"): ADMIN,
@@ -169,8 +179,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/v1/archive"): ADMIN,
     ("GET", "/v1/databases"): DISCOVER,
     ("GET", "/v1/databases/{database}"): DISCOVER,
-    ("POST", "/v1/databases"): ADMIN,
-    ("DELETE", "/v1/databases/{database}"): ADMIN,
+    ("POST", "/v1/databases"): CREATE_DATABASE,
+    ("DELETE", "/v1/databases/{database}"): DROP_DATABASE,
     ("GET", "/v1/keys"): ADMIN,
     ("POST", "/v1/keys"): ADMIN,
     ("DELETE", "/v1/keys/{id}"): ADMIN,
@@ -222,7 +232,7 @@ class RouteTable:
 
 def is_data_request(scope: Scope, need: Need) -> bool:
     """Return True unless a route is public, reports a status, or administers the cluster."""
-    if need is ADMIN:
+    if need.administers:
         return path_of(scope).startswith(("/v1/archive", "/v1/loads/"))
     return not (need is OPEN or need is WATCH_OWN or need.may_be_old)
 
@@ -244,9 +254,10 @@ def authorize(identity: Principal, need: Need, database: str) -> None:
         )
     for privilege in need.privileges:
         if not identity.may(privilege, database):
-            raise _refusal(
-                identity, need.role, f"the privilege {privilege} on database {database[:63]}"
-            )
+            lacking = f"the privilege {privilege} on database {database[:63]}"
+            if need.administers:
+                lacking = f"the role admin or the privilege {privilege}"
+            raise _refusal(identity, need.role, lacking)
 
 
 def require_seen(identity: Principal, database: str) -> None:

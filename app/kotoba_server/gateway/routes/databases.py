@@ -38,7 +38,7 @@ _Name = Annotated[str, Path(examples=["shop"])]
 async def get_databases(request: Request, cluster: ServedCluster) -> Response:
     """Lists those that the caller may access, and all for an administrator."""
     identity = caller_of(request.scope).identity
-    seen = [_document(info) for info in await cluster.databases() if identity.sees(info.name)]
+    seen = [_document(info) for info in await cluster.databases() if identity.lists(info.name)]
     return to_fastapi(json_response({"databases": seen}))
 
 
@@ -65,7 +65,9 @@ async def create_database(
     responses=problems("invalid_request", "not_found", *UNAVAILABLE),
 )
 async def get_database(database: _Name, request: Request, cluster: ServedCluster) -> Response:
-    require_seen(caller_of(request.scope).identity, database.lower())
+    identity = caller_of(request.scope).identity
+    if not identity.lists(database.lower()):
+        require_seen(identity, database.lower())
     return to_fastapi(json_response(_document(await cluster.find_database(database))))
 
 

@@ -69,20 +69,39 @@ class ClusterActivity:
     async def running(
         self, client: ClientInfo, ids: Sequence[str] | None = None
     ) -> RunningTransactions:
+        return await self._running(client, ids, "show_transaction")
+
+    async def _running(
+        self, client: ClientInfo, ids: Sequence[str] | None, action: str
+    ) -> RunningTransactions:
+        """Return the client's own transactions, and those on which it is granted ``action``."""
         request = _request(client, ids)
         lists, unreachable = await self.ask_peers(_LIST, request)
         lists.append(await self._describe(request))
-        found = [running for running in chain(*lists) if _may_see(client, running.id)]
+        by_id = {running.id: running for running in chain(*lists)}
+        if _is_delegate(client, action):
+            everyone = await self.running(ClientInfo(), ids)
+            unreachable = sorted({*unreachable, *everyone.unreachable})
+            for running in everyone.transactions:
+                if client.principal.actions.allows(action, running.username, running.database):
+                    by_id[running.id] = running
+        found = [running for running in by_id.values() if _may_see(client, running.id)]
         return RunningTransactions(sorted(found, key=lambda one: -one.elapsed_ms), unreachable)
 
     async def terminate(self, client: ClientInfo, ids: Sequence[str]) -> list[Termination]:
         """Return a result for each distinct id. What the client may not see is not found."""
         wanted = dict.fromkeys(ids)
         request = _request(client, list(filter(partial(_may_see, client), ids)))
-        found = self._terminate(request)
         unreachable: list[NodeId] = []
+        if _is_delegate(client, "terminate_transaction"):
+            allowed = await self._running(client, ids, "terminate_transaction")
+            allowed_ids = [running.id for running in allowed.transactions]
+            request = _ActivityRequest(client.username, None, allowed_ids)
+            unreachable += allowed.unreachable
+        found = self._terminate(request)
         if len(found) < len(wanted):
-            more, unreachable = await self.ask_peers(_TERMINATE, request)
+            more, silent = await self.ask_peers(_TERMINATE, request)
+            unreachable += silent
             found += chain(*more)
         by_id = {one.id: one for one in found}
         return [
@@ -149,6 +168,10 @@ def _belongs_to(client: ClientInfo, owner: str | None) -> bool:
     """An impersonated transaction belongs to both of its users."""
     caller = client.impersonator
     return owner in (None, client.owner) or (caller is not None and caller.uid == owner)
+
+
+def _is_delegate(client: ClientInfo, action: str) -> bool:
+    return not client.is_admin and client.principal.actions.grants_any(action)
 
 
 def _may_see(client: ClientInfo, transaction: str) -> bool:

@@ -34,6 +34,7 @@ from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.common.scheduling.cancellation import Timeout, Timers
 from cluster_core.common.scheduling.pacer import Pacer
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.common.security.principals import Permission, Principal
 from cluster_core.common.types import IsolationLevel, NodeId, Timestamp
 from cluster_core.coordinator.statements.activity.statistics import StatementTable
@@ -44,7 +45,7 @@ from cluster_core.cypher.masking import (
     masked_value,
     sets_password,
 )
-from cluster_core.cypher.requirements import Requirements
+from cluster_core.cypher.requirements import Called, Requirements
 from cluster_core.errors import (
     KotobaError,
     NoLeader,
@@ -68,6 +69,7 @@ _MASKED_CHARACTERS_MAX: Final = STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX
 VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
+_ON_DATA: Final = SCHEMA_LISTINGS | {"access", "match", "read", "change", "write", "load"}
 _PREEMPTED: Final = "because another user or database needed its memory"
 _SHUTDOWN: Final = "because its server is stopping"
 
@@ -132,10 +134,7 @@ class ActivityRegistry:
                 current = principals.current(before)
                 if principals.has_expired(before, now):
                     activity.terminate("because its API key has expired")
-                elif current is None or not all(
-                    current.is_admin if used == "admin" else current.may(used, activity.database)
-                    for used in activity.privileges
-                ):
+                elif current is None or not activity.is_allowed_to(current):
                     activity.terminate("because its credentials or privileges were revoked")
                 else:
                     activity.require_same_policy(current)
@@ -162,8 +161,9 @@ class Activity:
     """The current statement's changes of named graphs, each with its attempt and its outcome."""
     graph_additions: tuple[Addition, ...] = ()
     """The additions of all its statements to named graphs, which a conflict undoes."""
-    privileges: frozenset[Permission | Literal["admin"]] = frozenset()
+    privileges: frozenset[Permission] = frozenset()
     """The privileges that its statements have needed."""
+    calls: frozenset[Called] = frozenset()
     usage: Usage | None = None
     """The counters of its latest statement."""
     isolation: IsolationLevel = "serializable"
@@ -219,6 +219,8 @@ class Activity:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
         needed = statement.program.requirements.privileges
         self.privileges = self.privileges.union(needed)
+        if calls := statement.program.requirements.calls:
+            self.calls = self.calls.union(calls)
         self.is_administration = self.client.is_admin and "access" not in needed
         steady_s = self._registry.clock.steady_s
         self._statement_began_s = steady_s()
@@ -241,6 +243,12 @@ class Activity:
         requirements.authorize(self.client.principal, self.database)
         owner = self._outer or self
         owner.privileges = owner.privileges.union(requirements.privileges)
+        owner.calls = owner.calls.union(requirements.calls)
+
+    def is_allowed_to(self, principal: Principal) -> bool:
+        """Return True if ``principal`` has all that the statements so far have needed."""
+        has_privileges = all(principal.may(used, self.database) for used in self.privileges)
+        return has_privileges and all(principal.may_call(*called) for called in self.calls)
 
     def require_same_policy(self, principal: Principal) -> None:
         """Terminate the transaction if its readers have another policy than ``principal``."""
@@ -312,7 +320,7 @@ class Activity:
         return bool(self.committed_changes or self.graph_additions or self.journal)
 
     def _is_repeatable(self) -> bool:
-        uses_only_data = self.privileges <= {"access", "match", "read", "write"}
+        uses_only_data = self.privileges <= _ON_DATA
         return uses_only_data and not (self._outer or self._has_lasting_effects())
 
     def preempt(self) -> bool:

@@ -18,7 +18,6 @@ from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.values import Datum, Kind
@@ -88,7 +87,7 @@ async def results(
     """Run a statement, and yield its result in one or more parts. The caller must close this."""
     with inside("in the inner statement"):
         program = await call.prepare(text, order)
-        if program.requirements.command or ADMIN in program.requirements.privileges:
+        if program.requirements.command or program.requirements.administers:
             raise argument_error("it cannot be an administration command")
         first = await call.run(program, call.store, parameters or {}, stream=True)
         async with nullcontext() if first.rest is None else aclosing(first.rest):

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import Final
 
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.dynamic import results
@@ -308,6 +309,7 @@ TABLE: Final = tuple(
         partial(_export, kind, source),
         f"Exports {what} as {title}.",
         *(("", {}) if kind is CypherFormat else ({},)),
+        also_needs=SCHEMA_LISTINGS if kind is CypherFormat else (),
     )
     for kind, title in _FORMATS.items()
     for source, takes, what in _SOURCES

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.functions.apoc.conversions import kind_name
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import option
@@ -224,6 +225,7 @@ TABLE: Final = (
         _data,
         "Lists the properties and outgoing types of each label and type, from a sample.",
         {},
+        also_needs=SCHEMA_LISTINGS,
     ),
     built_in(
         "apoc.meta.schema",
@@ -232,6 +234,7 @@ TABLE: Final = (
         _schema,
         "Returns the properties and connections of each label and type, from a sample.",
         {},
+        also_needs=SCHEMA_LISTINGS,
     ),
     *(
         built_in(

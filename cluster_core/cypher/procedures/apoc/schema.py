@@ -8,6 +8,7 @@ from functools import partial
 from itertools import product
 from typing import Final
 
+from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.index_creation import declare
@@ -17,11 +18,12 @@ from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.sizes import require_room, weight
-from cluster_core.cypher.store import Index, Search
+from cluster_core.cypher.store import Index, Search, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["FUNCTIONS", "TABLE"]
 
+_VERBS: Final = {"KEPT": "show", "DROPPED": "drop", "CREATED": "create"}
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
 _INDEX: Final = {
     "name": Kind.STRING,
@@ -126,6 +128,17 @@ def _subject(index: Index) -> tuple[bool, str, tuple[str, ...]]:
     return index.is_constraint, index.label, index.properties
 
 
+def _authorize(store: Store, actions: list[tuple[Index, str]]) -> None:
+    """Check all changes before the first. Only a denial forbids reporting what is kept."""
+    needed = {
+        f"{_VERBS[action]}_{'constraint' if index.is_constraint else 'index'}"
+        for index, action in actions
+    }
+    principal, database = store.client().principal, store.deployment().database
+    needed -= {listing for listing in SCHEMA_LISTINGS if not principal.is_denied(listing, database)}
+    store.authorize(Requirements.of(needed))
+
+
 async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: Datum) -> Records:
     """Drop before creating, so that a constraint can take the place of an index."""
     store = call.store
@@ -140,8 +153,7 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
     }
     actions = [(index, "KEPT" if index.id in kept else "DROPPED") for index in existing]
     actions += [(wanted[subject], "CREATED") for subject in wanted if subject not in declared]
-    if any(index.is_constraint and action != "KEPT" for index, action in actions):
-        store.authorize(Requirements(("constraint",)))
+    _authorize(store, actions)
     for index, action in actions:
         if action == "DROPPED":
             await store.drop_index(index)
@@ -167,6 +179,7 @@ FUNCTIONS: Final = tuple(
         {"value": Kind.BOOLEAN},
         partial(_exists, element == "relationship", noun == "constraint"),
         f"Tests whether {element}s have {article} {noun} on exactly these properties.",
+        also_needs=[f"show_{noun}"],
     )
     for element, argument in (("node", "labelName"), ("relationship", "type"))
     for article, noun in (("an", "index"), ("a", "constraint"))
@@ -187,7 +200,7 @@ TABLE: Final = (
         "Creates the given indexes and constraints, and by default drops the others.",
         True,
         writes=True,
-        privilege="index",
+        privilege="create_index",
     ),
     built_in(
         "apoc.schema.nodes",
@@ -196,6 +209,7 @@ TABLE: Final = (
         _nodes,
         "Lists the indexes and constraints of nodes.",
         {},
+        also_needs=SCHEMA_LISTINGS,
     ),
     built_in(
         "apoc.schema.properties.distinct",

@@ -10,6 +10,8 @@ from typing import Final
 
 from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
+from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
+from cluster_core.common.security.actions import ADMINISTRATION, SCHEMA_CHANGES, SCHEMA_LISTINGS
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
@@ -70,6 +72,14 @@ async def _coerced(
     return arguments
 
 
+def _require_trusted(client: ClientInfo, procedure: Procedure) -> None:
+    """An embedding program may give a client no principal, and only say that it is no admin."""
+    principal = client.principal
+    is_granted = all(principal.may(action, SYSTEM_DATABASE) for action in procedure.also_needs)
+    if not client.is_admin and (procedure.admin or principal is UNRESTRICTED or not is_granted):
+        raise argument_error(f"{procedure.name}() needs the role admin")
+
+
 class ProcedureInvocation:
     """Implements :class:`~cluster_core.cypher.procedures.Invocation`."""
 
@@ -127,11 +137,14 @@ class ProcedureInvocation:
         needs, checked = program.requirements, self._procedure.privileges
         if checked & _READING and not self.store.is_restricted:
             checked |= _READING
-        if needs.use or needs.inner_use or not checked.issuperset(needs.privileges):
+        unchecked = set(needs.privileges) - checked
+        if needs.use or needs.inner_use or unchecked - SCHEMA_LISTINGS:
             database = self.store.deployment().database
             if needs.database_in(database) != database:
                 raise argument_error(f"{subject} cannot use another database")
             self.store.authorize(needs)
+        elif unchecked or needs.calls:
+            self.store.authorize(needs, may_be_replayed=True)
         return program
 
     async def run(
@@ -196,11 +209,9 @@ class ProcedureCall(Stage):
 
     async def _pages(self, invocation: ProcedureInvocation, arguments: list[Datum]) -> Pages:
         procedure = self.procedure
-        if procedure.admin or procedure.privilege == "index":
-            client = invocation.store.client()
-            # An embedding program may give a client no principal, and only say that it is no admin.
-            if not client.is_admin and (procedure.admin or client.principal is UNRESTRICTED):
-                raise argument_error(f"{procedure.name}() needs the role admin")
+        administers = procedure.admin or not ADMINISTRATION.isdisjoint(procedure.also_needs)
+        if administers or procedure.privilege in SCHEMA_CHANGES:
+            _require_trusted(invocation.store.client(), procedure)
         first = invocation if procedure.takes_invocation else invocation.store
         output = procedure.body(first, *arguments)
         if not isinstance(output, AsyncGenerator):

@@ -74,7 +74,7 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CREATE INDEX ON :A(a)", "CREATE INDEX FOR"),
         ("DROP INDEX ON :A(a)", "by their names"),
         ("CREATE DATABASE movies OPTIONS {a: COUNT { () }}", "cannot read the graph"),
-        ("DENY WRITE ON GRAPH * TO a", "revoke that instead"),
+        ("DENY MERGE {*} ON GRAPH * TO a", "cannot be denied"),
         (":schema", "shells"),
         ("BEGIN", "use a driver"),
         ("MATCH (n:$label) RETURN n", ":$($name)"),

@@ -99,13 +99,13 @@ async def test_half_of_a_whole_grant_is_revoked_and_granted(node):
     assert not principals(node).credentials.accounts.needed_version
 
 
-async def test_a_denial_leaves_only_access_in_its_database_and_warns(node):
+async def test_a_denial_leaves_only_reads_in_its_database_and_warns(node):
     await run(node, "GRANT ROLE architect TO ada", "GRANT ROLE reader TO bob")
     (warning,) = (await node.execute_cypher(f"DENY {SALARY} TO PUBLIC")).notifications
     assert gql_status_of(warning)[1].endswith("have lost WRITE: ada.")
     assert not (await node.execute_cypher(f"DENY {SALARY} TO own")).notifications
     ada, root = user(node), user(node, "root")
-    assert ada.privileges["neo4j"] == {"access"}
+    assert ada.privileges["neo4j"] == {"access", "show_index", "show_constraint"}
     assert not ada.policy_on("neo4j").nodes.shows_key(["Employee"], "salary")
     assert (ada.may("write", "shop"), ada.policy_on("shop")) == (True, None)
     assert (root.may("write", "neo4j"), root.policies) == (True, {})
@@ -181,6 +181,7 @@ async def test_a_refused_rule_changes_nothing(node):
         f"DENY {SALARY} TO own, nobody": "Role 'nobody' does not exist",
         "DENY READ {} ON GRAPH * TO own": "a property key",
         "GRANT TRAVERSE ON GRAPH * NODES `` TO own": "a label",
+        "GRANT MATCH {*} ON GRAPH `../x` TO own": "not a valid database name",
         "GRANT TRAVERSE ON GRAPH $all TO own": "not a valid database name",
         "GRANT IMPERSONATE (bob, $all) ON DBMS TO own": "does not exist",
         f"DENY TRAVERSE ON GRAPH * NODES {'é' * 2_049} TO own": "at most 4096 bytes",

@@ -129,7 +129,7 @@ def test_options_and_modes_come_in_any_order(prefix, mode):
         ("»STOP DATABASE neo4j", "not altered"),
         ("CREATE OR REPLACE USER ada »IF NOT EXISTS SET PASSWORD 'x'", "cannot have both"),
         ("CREATE USER ada SET STATUS ACTIVE»", "`SET PASSWORD`"),
-        ("GRANT reader TO ada»", "`ROLE` before"),
+        ("GRANT »reader TO ada", "`ROLE` before"),
         ("USE neo4j CALL { »USE system SHOW ROLES } RETURN 1", "only one database"),
         ("»SHOW SERVERS", "`kotoba` command"),
         ("MATCH (n) ORDER »n.a RETURN n", "`BY`"),

@@ -107,7 +107,7 @@ def random_policy(random):
 
 
 def client_of(policy):
-    privileges = {"*": frozenset({"access"})}
+    privileges = {"*": frozenset({"access", "show_index", "show_constraint"})}
     principal = Principal(
         "ann", "", (), privileges, is_user=True, uid="ann", policies={"*": policy}
     )

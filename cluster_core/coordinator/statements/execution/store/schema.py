@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from cluster_core.common.reports.metrics import ExpiryStatus
+from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import name_of
 from cluster_core.coordinator.statements.execution.schema import build_progress
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
 from cluster_core.cypher.notifications import unreachable_servers
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import GraphStatistics, Index, IndexUse
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import Forbidden, InvalidRequest
 from cluster_core.graph.model.records import EDGE, VERTEX
 
 __all__ = ["StoreSchema"]
@@ -68,6 +69,8 @@ class StoreSchema(StoreCacheAccess):
     async def create_index(self, index: Index) -> Index | None:
         if self.activity is None:
             raise InvalidRequest("the creation of an index cannot be replayed")
+        if (policy := self._context.policy) and (index.is_constraint or index.kind == "fulltext"):
+            _require_visible(index, policy)
         self._begin_side_effect()
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         if existing is None:
@@ -94,3 +97,18 @@ class StoreSchema(StoreCacheAccess):
     async def expiry_statuses(self) -> dict[int, ExpiryStatus]:
         self._begin_unrepeatable()
         return await self._context.expiry.statuses(self.snapshot_reader.deadline)
+
+
+def _require_visible(index: Index, policy: ReadPolicy) -> None:
+    """The validation of a constraint, and full-text scores, would tell of hidden values."""
+    elements = policy.edges if index.for_relationships else policy.nodes
+    shows_ends = not index.for_relationships or policy.nodes.shows_matches(())
+    if not shows_ends or not all(
+        elements.shows_matches([name]) and elements.shows_key_of_matches([name], key)
+        for name in index.labels
+        for key in index.properties
+    ):
+        raise Forbidden(
+            "Permission denied: this constraint or full-text index may cover data that is hidden "
+            "from your user"
+        )

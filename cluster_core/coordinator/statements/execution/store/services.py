@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 
 from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
-from cluster_core.common.reports.deployment import Deployment
+from cluster_core.common.reports.deployment import Deployment, Notice
 from cluster_core.common.reports.statement_statistics import StatementStatistics
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms
@@ -13,7 +13,7 @@ from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
-from cluster_core.cypher.notifications import Notification, lost_privileges, unreachable_servers
+from cluster_core.cypher.notifications import Notification, of_command, unreachable_servers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest
@@ -45,13 +45,15 @@ class StoreServices(StoreBase):
     def deployment(self) -> Deployment:
         return self._context.deployment
 
-    async def administer(self, command: str, arguments: Mapping[str, Datum]) -> bool:
+    async def administer(
+        self, command: str, arguments: Mapping[str, Datum], notify: Callable[[Notification], None]
+    ) -> bool:
         administration, deadline = self.deployment().administration, self.snapshot_reader.deadline
 
-        def warn(description: str) -> None:
-            self.warning = lost_privileges(description)
+        def report(notice: Notice, description: str) -> None:
+            notify(of_command(notice, description))
 
-        return await administration.execute(command, arguments, self.client(), deadline, warn)
+        return await administration.execute(command, arguments, self.client(), deadline, report)
 
     async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
         self._begin_unrepeatable()  # a replay has no client
@@ -98,8 +100,9 @@ class StoreServices(StoreBase):
     def client(self) -> ClientInfo:
         return self._require_activity().client
 
-    def authorize(self, requirements: Requirements) -> None:
-        self._require_activity().authorize(requirements)
+    def authorize(self, requirements: Requirements, *, may_be_replayed: bool = False) -> None:
+        if self.activity is not None or not may_be_replayed:
+            self._require_activity().authorize(requirements)
 
     def _require_activity(self) -> Activity:
         if self.activity is None:
