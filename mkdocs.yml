@@ -68,6 +68,7 @@ nav:
       - operate/users.md
       - operate/privileges.md
       - operate/read-privileges.md
+      - operate/aliases.md
       - operate/single-sign-on.md
       - operate/identity-providers.md
       - operate/tls.md

@@ -1,4 +1,4 @@
-"""Credentials: the stored form of API keys, users and roles, and how two sets of them merge."""
+"""Credentials: the stored form of API keys, users, roles and aliases, and how two sets merge."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ from cluster_core.common.versioning import versions
 
 __all__ = [
     "ADMIN",
+    "ALIASES_MAX",
+    "ALIAS_PATTERN",
     "ALL_USERS",
     "BUILT_IN_ROLES",
     "DATABASE_PATTERN",
@@ -36,6 +38,7 @@ __all__ = [
     "Accounts",
     "Action",
     "ActionRule",
+    "Alias",
     "ApiKey",
     "Credentials",
     "Elements",
@@ -54,7 +57,9 @@ KEYS_MAX: Final = 1_000
 """The table is one value of 0.1 kB a key or user, written whole with each change."""
 USERS_MAX: Final = 1_000
 ROLES_MAX: Final = 1_000
+ALIASES_MAX: Final = 1_000
 
+ALIAS_PATTERN: Final = r"^[a-z0-9]([a-z0-9._ -]{0,61}[a-z0-9])?\Z"
 ROLE_NAME_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}\Z"
 DATABASE_PATTERN: Final = r"^[a-z0-9][a-z0-9._-]{0,62}\Z"
 """The database of a grant, which need not exist."""
@@ -212,6 +217,15 @@ BUILT_IN_ROLES: Final = {
 }
 
 
+class Alias(msgspec.Struct, array_like=True, frozen=True, order=True):
+    """Another name for the database ``target`` (``aliases.py``)."""
+
+    name: Annotated[str, Meta(pattern=ALIAS_PATTERN)]
+    target: _Name
+    properties: bytes
+    """Encoded like those of a node."""
+
+
 class Accounts(msgspec.Struct, array_like=True, frozen=True):
     """The credentials that need cluster version 9.
 
@@ -223,10 +237,13 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     roles: Annotated[tuple[UserRole, ...], Meta(max_length=2 * ROLES_MAX)] = ()
     """The custom roles, and the built-in ones whose grants were changed."""
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
+    aliases: Annotated[tuple[Alias, ...], Meta(max_length=2 * ALIASES_MAX)] = ()
 
     @property
     def needed_version(self) -> int:
-        """The cluster version below which a server would silently ignore a role's field, or 0."""
+        """The cluster version below which a server would silently ignore a field, or 0."""
+        if self.aliases:
+            return versions.ALIASES
         if any(role.action_rules for role in self.roles):
             return versions.ACTION_RULES
         has_rules = any(role.rules or role.impersonates for role in self.roles)
@@ -240,7 +257,7 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
         return BUILT_IN_ROLES | {role.name: role for role in self.roles}
 
     def without_database(self, name: str) -> Accounts:
-        """Return these without the grants on a database, and the keys that were limited to it.
+        """Return these without the grants on a database, its aliases, and the keys limited to it.
 
         Denials stay, because the grants on ``*`` also cover the next database of that name.
         """
@@ -259,13 +276,16 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
             replace(key, databases=tuple(other for other in key.databases if other != name))
             for key in self.limited_keys
         )
-        return Accounts(self.users, tuple(roles), tuple(key for key in limited if key.databases))
+        keys = tuple(key for key in limited if key.databases)
+        aliases = tuple(alias for alias in self.aliases if alias.target != name)
+        return Accounts(self.users, tuple(roles), keys, aliases)
 
-    def by_label(self) -> dict[str, LimitedKey | User | UserRole]:
+    def by_label(self) -> dict[str, LimitedKey | User | UserRole | Alias]:
         return {
             **{_limited_label(limited): limited for limited in self.limited_keys},
             **{_user_label(user): user for user in self.users},
             **{_role_label(role): role for role in self.roles},
+            **{_alias_label(alias): alias for alias in self.aliases},
         }
 
 
@@ -294,21 +314,21 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
         keys = (key for key in self.keys if key.is_permanent_admin)
         return Credentials(tuple(keys), Accounts(tuple(users)))
 
-    def entries(self) -> set[ApiKey | LimitedKey | User | UserRole]:
+    def entries(self) -> set[ApiKey | LimitedKey | User | UserRole | Alias]:
         return {*self.keys, *self.accounts.by_label().values()}
 
     def without(self, others: Credentials) -> Credentials:
-        """Return the keys, users and roles that ``others`` lacks, or has in another state."""
+        """Return the entries that ``others`` lacks, or has in another state."""
         theirs, accounts = others.entries(), self.accounts
 
         def rest(entries: tuple[T, ...]) -> tuple[T, ...]:
             return tuple(entry for entry in entries if entry not in theirs)
 
         remaining = rest(accounts.users), rest(accounts.roles), rest(accounts.limited_keys)
-        return Credentials(rest(self.keys), Accounts(*remaining))
+        return Credentials(rest(self.keys), Accounts(*remaining, rest(accounts.aliases)))
 
     def labels(self) -> list[str]:
-        """Return a distinct word for each key, user and stored role."""
+        """Return a distinct word for each key, user, stored role and alias."""
         return [*map(_key_label, self.keys), *self.accounts.by_label()]
 
     def overlaid(self, others: Credentials, dropping: Iterable[str] = ()) -> Credentials:
@@ -330,7 +350,8 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
         )
         limited = merged(ours.limited_keys, theirs.limited_keys, _limited_label)
         keys = merged(self.keys, others.keys, _key_label)
-        return Credentials(keys, Accounts(users, roles, limited))
+        aliases = merged(ours.aliases, theirs.aliases, _alias_label)
+        return Credentials(keys, Accounts(users, roles, limited, aliases))
 
 
 def id_of(digest: Digest) -> str:
@@ -348,6 +369,10 @@ def _limited_label(limited: LimitedKey) -> str:
 
 def _user_label(user: User) -> str:
     return f"user:{user.name}"
+
+
+def _alias_label(alias: Alias) -> str:
+    return f"alias:{alias.name.replace(' ', '+')}"
 
 
 def _role_label(role: UserRole) -> str:

@@ -34,6 +34,7 @@ __all__ = [
     "State",
     "decode_counters",
     "decode_row",
+    "folded",
     "valid_name",
 ]
 
@@ -121,6 +122,11 @@ _decode_counters: Final = msgspec.msgpack.Decoder(Counters).decode
 
 def decode_counters(value: bytes | None) -> Counters:
     return Counters() if value is None else _decode_counters(value)
+
+
+def folded(name: str) -> str:
+    """Fold the case of ASCII only: the Kelvin sign is no ``k``."""
+    return name.lower() if name.isascii() else name
 
 
 def valid_name(name: str) -> str:

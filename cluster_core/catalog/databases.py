@@ -27,6 +27,8 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.credentials import Alias
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import (
     DEFAULT_NAME,
@@ -36,6 +38,7 @@ from cluster_core.catalog.database_table import (
     DatabaseRow,
     Founders,
     LiveState,
+    folded,
     valid_name,
 )
 from cluster_core.catalog.meta_group import MetaGroup
@@ -131,6 +134,7 @@ class _Drop(msgspec.Struct, array_like=True, frozen=True):
 
     id: DatabaseId
     in_any_mode: bool
+    drops_aliases: bool = False
 
 
 _CREATE: Final = Method("databases.create", _Create, _Created)
@@ -152,6 +156,7 @@ class Databases:
         router: Router,
         placements: Placements,
         drops: DatabaseDrops,
+        credentials: CredentialTable,
         clock: HybridClock,
         *,
         place: Callable[[Sequence[GroupId]], Sequence[Wanted]],
@@ -162,11 +167,12 @@ class Databases:
         self._placements = placements
         self._table = placements.databases
         self._drops = drops
+        self._credentials = credentials
         self._clock = clock
         self._place = place
         self._follow = follow
         self.default: Final = self._table.default
-        self.creation_guards: Final[builtins.list[Callable[[Evaluation], None]]] = []
+        self.creation_guards: Final[builtins.list[Callable[[str, Evaluation], None]]] = []
         """Called at the meta leader, in the turn that proposes a creation. Each may refuse it."""
         self.on_create: Final[builtins.list[Callable[[Draft, Evaluation], None]]] = []
         """Each may add to the command of :meth:`create`."""
@@ -182,7 +188,7 @@ class Databases:
         if name == DEFAULT_NAME:
             return self.default
         self._placements.refresh()
-        return _if_live(self._table.named.get(_folded(name)))
+        return _if_live(self._table.named.get(folded(name)))
 
     def by_id(self, database: DatabaseId) -> DatabaseInfo | None:
         if database == self.default.id:
@@ -209,6 +215,13 @@ class Databases:
         """Wait until lookups reflect every command that has returned. Raises a KotobaError."""
         await self._placements.bring_up_to_date(deadline)
 
+    async def catch_up_for_lookup(self, deadline: float) -> None:
+        """Like :meth:`catch_up`, for a request that has changed nothing. Raises a RetryError."""
+        try:
+            await self.catch_up(deadline)
+        except OutcomeUnknown as error:
+            raise Unavailable(f"cannot look up the database: {error.detail}") from None
+
     async def recent(self, deadline: float) -> builtins.list[DatabaseInfo]:
         """List all, also those being dropped. During an outage, those that this server knows."""
         with suppress(RetryError, OutcomeUnknown):
@@ -219,10 +232,7 @@ class Databases:
         """Like :meth:`find`, but catches up before it raises NotFound."""
         info = self.find(name)
         if info is None:
-            try:
-                await self.catch_up(deadline)
-            except OutcomeUnknown as error:
-                raise Unavailable(f"cannot look up the database: {error.detail}") from None
+            await self.catch_up_for_lookup(deadline)
             info = self.find(name)
         if info is None:
             raise not_found(name)
@@ -256,23 +266,22 @@ class Databases:
         await self._repeat(lambda: self._meta.ask(_SET_STATE, request, deadline), deadline)
         await self.catch_up(deadline)
 
-    async def drop(self, name: str, deadline: float, *, in_any_mode: bool = False) -> DatabaseInfo:
+    async def drop(
+        self, name: str, deadline: float, *, in_any_mode: bool = False, drops_aliases: bool = False
+    ) -> DatabaseInfo:
         """Drop a database. On return it can commit nothing more, and its name is free.
 
         Raises InvalidRequest for ``neo4j`` and ``system``, NotFound, a RetryError if nothing was
         dropped, or OutcomeUnknown. A drop that has begun is completed even then. A standby drops
-        only with ``in_any_mode``.
+        only with ``in_any_mode``. An alias prevents the drop, unless ``drops_aliases``.
         """
-        if _folded(name) in (DEFAULT_NAME, SYSTEM_NAME):
-            raise _invalid("name", f"the database `{_folded(name)}` cannot be dropped")
-        try:
-            await self.catch_up(deadline)
-        except OutcomeUnknown as error:
-            raise Unavailable(f"cannot look up the database: {error.detail}") from None
-        info = self._table.named.get(_folded(name))
+        if folded(name) in (DEFAULT_NAME, SYSTEM_NAME):
+            raise _invalid("name", f"the database `{folded(name)}` cannot be dropped")
+        await self.catch_up_for_lookup(deadline)
+        info = self._table.named.get(folded(name))
         if info is None:
             raise not_found(name)
-        request = _Drop(info.id, in_any_mode)
+        request = _Drop(info.id, in_any_mode, drops_aliases)
         awaited: builtins.list[NodeId] = []
 
         async def attempt() -> None:
@@ -350,6 +359,10 @@ class Databases:
         """As :meth:`MetaGroup.leading`, in a turn in which lookups reflect every proposal."""
         return await self._placements.leading()
 
+    def aliases(self) -> tuple[Alias, ...]:
+        """Return the aliases, with every proposed change."""
+        return self._credentials.proposed_aliases(self._meta.leading()[1])
+
     def draft_restoring(
         self, name: str, partition_count: int, *, is_mirror: bool = False
     ) -> tuple[DatabaseInfo, Draft]:
@@ -409,8 +422,10 @@ class Databases:
             _require_writable(evaluation)
         if name in named:
             raise _exists(named[name])
+        if not is_mirror and any(alias.name == name for alias in self.aliases()):
+            raise AlreadyExists(f"an alias `{name}` exists")
         for guard in () if is_mirror else self.creation_guards:
-            guard(evaluation)
+            guard(name, evaluation)
         if len(named) >= DATABASES_MAX:
             raise _invalid("name", f"a cluster has at most {DATABASES_MAX:,} databases")
         used = sum(info.partitions.count for info in named.values())
@@ -457,6 +472,14 @@ class Databases:
         if row is not None and row.info.is_live:
             if not request.in_any_mode:
                 await _refusing(replica, evaluation)
+            aliases = [alias.name for alias in self.aliases() if alias.target == row.info.name]
+            if aliases and not request.drops_aliases:
+                await confirm(replica)
+                raise _invalid(
+                    "name",
+                    f"the database `{row.info.name}` has the alias `{min(aliases)}`: drop its "
+                    "aliases first, or use DROP DATABASE with CASCADE ALIASES",
+                )
             await self._drops.begin(replica, evaluation, row, revokes=True)
         return await self._drops.advance(request.id)
 
@@ -477,11 +500,6 @@ def _require_writable(evaluation: Evaluation) -> None:
 
 def _if_live(info: DatabaseInfo | None) -> DatabaseInfo | None:
     return info if info is not None and info.is_live else None
-
-
-def _folded(name: str) -> str:
-    """Fold the case of ASCII only: the Kelvin sign is no ``k``."""
-    return name.lower() if name.isascii() else name
 
 
 def not_found(name: str) -> NotFound:

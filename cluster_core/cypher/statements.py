@@ -289,6 +289,16 @@ class Statement(NamedTuple):
     """Called when a run has ended, with its transaction's id, its error and ``Usage.inner``."""
     unsupported: Sequence[Problem] = ()
     """The parameters of an embedding program that hold something other than Cypher values."""
+    target: str | None = None
+    """The database for which the alias in its ``USE`` stands in this run."""
+
+    @property
+    def requirements(self) -> Requirements:
+        """Those of the program, with the alias resolved."""
+        needs, target = self.program.requirements, self.target
+        if target is None:
+            return needs
+        return needs._replace(use=needs.use and target, inner_use=needs.inner_use and target)
 
     @property
     def required_access(self) -> Access | Literal["load"]:

@@ -9,7 +9,7 @@ from typing import Self
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Engine
-from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
@@ -52,6 +52,21 @@ class FacadeBase:
     def now(self) -> Timestamp:
         """Return a timestamp above every one that this server has seen."""
         return self.node.clock.now()
+
+    def may_be_alias(self, name: str) -> bool:
+        """False if :meth:`resolve_alias` would return this lower-case name at once."""
+        if name in (DATABASE, SYSTEM_DATABASE):
+            return False
+        node = self.lifecycle.founded
+        return node is None or node.aliases.may_be_alias(name)
+
+    async def resolve_alias(self, name: str) -> str:
+        """Return the current target of an alias, and any other name in lower case."""
+        deadline = self._deadline(None)
+        (target,) = await self.lifecycle.retry_read(
+            deadline, lambda node: node.aliases.resolve([name], deadline)
+        )
+        return target
 
     @property
     def address(self) -> str:

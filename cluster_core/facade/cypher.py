@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Literal, get_args
 
 from cluster_core.catalog.databases import not_found
@@ -74,6 +74,20 @@ class CypherApi(FacadeBase):
             ),
         )
 
+    async def resolve_use(
+        self, statement: Statement, resolve: Callable[[str], Awaitable[str]]
+    ) -> Statement:
+        """Bind a prepared statement to the database that ``resolve`` gives for its ``USE``."""
+        needs = statement.program.requirements
+        if (name := needs.use or needs.inner_use) is None or (
+            target := await resolve(name)
+        ) == name:
+            return statement
+        for_target = await self.node.default.statements.prepare(  # plans are cached by database
+            statement.text, None, integer_ids=statement.integer_ids, database=target
+        )
+        return statement._replace(program=for_target.program, target=target)
+
     async def execute_cypher(
         self,
         statement: str | Statement,
@@ -107,7 +121,8 @@ class CypherApi(FacadeBase):
         """
         deadline = self._cypher_deadline(timeout_ms)
         if isinstance(statement, str):
-            prepared = _converted(await self._prepare(statement, parameters, integer_ids, deadline))
+            prepared = await self._prepare(statement, parameters, integer_ids, deadline)
+            prepared = _converted(await self.resolve_use(prepared, self.resolve_alias))
         else:
             prepared = statement
         if prepared.program.access == "schema":  # report an outage before the long timeout
@@ -115,7 +130,7 @@ class CypherApi(FacadeBase):
             await self.node.router.leader_for_client(META_GROUP, soon)
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
-        needs = prepared.program.requirements
+        needs = prepared.requirements
         name = SYSTEM_DATABASE if needs.command else needs.database_in(self._name)
         if name != DATABASE and needs.uses_graph:
             await self.node.database_catalog.resolve(name, min(deadline, self._deadline(None)))

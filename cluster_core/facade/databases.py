@@ -65,6 +65,7 @@ class DatabaseApi(FacadeBase):
         """Return the handle of a database, without checking that it exists.
 
         Another server may have created it a moment ago; :meth:`find_database` waits for that.
+        Pass an alias through :meth:`resolve_alias` first.
         """
         return DatabaseHandle(self.lifecycle, name.lower() if name.isascii() else name)
 
@@ -75,6 +76,10 @@ class DatabaseApi(FacadeBase):
     async def databases(self, *, timeout_ms: int | None = None) -> list[DatabaseInfo]:
         """Return the databases, oldest first. During an outage, those that this server knows."""
         return await self.node.database_catalog.recent(self._deadline(timeout_ms))
+
+    def aliases_of(self, database: str) -> list[str]:
+        """Return the aliases of a database, as far as this server knows."""
+        return self.node.aliases.names_of(database)
 
     async def create_database(
         self, name: str, partition_count: int = 1, *, timeout_ms: int | None = None
@@ -88,4 +93,5 @@ class DatabaseApi(FacadeBase):
 
     async def drop_database(self, name: str, *, timeout_ms: int | None = None) -> DatabaseInfo:
         """Delete a database with all its data, and end its transactions. Raises NotFound."""
-        return await self.node.database_catalog.drop(name, self._deadline(timeout_ms))
+        target = await self.resolve_alias(name)
+        return await self.node.database_catalog.drop(target, self._deadline(timeout_ms))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
+from cluster_core.catalog.aliases import Aliases
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
@@ -132,6 +133,7 @@ class Shared(Protocol):
     compatibility: Compatibility
     users: Users
     database_catalog: Databases
+    aliases: Aliases
     comparison: ConsistencyChecker
     activity: ClusterActivity
     statement_reports: StatementReports
@@ -427,6 +429,7 @@ class Database:
             server.users,
             server.credentials,
             server.database_catalog,
+            server.aliases,
             server.compatibility,
             cluster_id,
             lambda: server.member_directory.place_of(server.node_id).bolt_address,

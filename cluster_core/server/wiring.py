@@ -11,6 +11,7 @@ from cluster_core.catalog.access.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.users import Users, initial_accounts
+from cluster_core.catalog.aliases import Aliases
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_drops import DatabaseDrops
@@ -367,9 +368,13 @@ class Subsystems(ABC):
             self.router,
             self.placements,
             self.database_drops,
+            self.credentials,
             self.clock,
             place=lambda groups: self.rebalancer.found(groups),  # noqa: PLW0108
             follow=local.follow,
+        )
+        self.aliases = Aliases(
+            meta, self.credentials, self.database_catalog, self.router.cluster_version
         )
         self.placements.on_dropped.append(self._forget_groups)
         self.compatibility = Compatibility(

@@ -627,6 +627,18 @@ class FakeDatabase:
     async def databases(self) -> list[DatabaseInfo]:
         return list(self.catalog.values())
 
+    def aliases_of(self, database: str) -> list[str]:
+        return []
+
+    def may_be_alias(self, name: str) -> bool:
+        return False
+
+    async def resolve_alias(self, name: str) -> str:
+        return name
+
+    async def resolve_use(self, statement: Any, resolve: Any) -> Any:
+        return statement
+
     async def find_database(self, name: str) -> DatabaseInfo:
         if name.lower() not in self.catalog:
             raise not_found(name)

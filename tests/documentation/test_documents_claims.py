@@ -87,6 +87,7 @@ CLAIMS: Final = (
     Claim("docs/use/import-export.md", _BOLT_IMPORT, under="Copy a running database", count=1),
     Claim("docs/use/import-export.md", "documentation/test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
+    Claim("docs/operate/aliases.md", "documentation/test_aliases_document.py", language="console"),
     Claim("docs/use/databases.md", "documentation/test_databases_document.py", language="console"),
     Claim("docs/use/export.md", _ROUND_TRIP, under="Go back to Neo4j", count=6),
     Claim("docs/use/export.md", "documentation/test_bulk_document.py", count=6),

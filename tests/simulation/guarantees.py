@@ -198,6 +198,11 @@ GUARANTEES: Final = {
         "test_only_due_elements_are_deleted[renew_during_a_batch]",
         "expires_without_the_duration",
     ),
+    "The switch of an alias is linearizable": Evidence(
+        "databases/test_aliases.py",
+        "test_a_server_whose_catalog_lags_never_uses_the_old_target",
+        "resolves_an_alias_locally",
+    ),
     "No denial is lost": Evidence(
         "access/test_denials.py",
         "test_no_denial_is_lost[drop_and_create]",

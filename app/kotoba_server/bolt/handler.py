@@ -242,7 +242,8 @@ class BoltHandler:
                 response = await self._take(request.wanted, sends=type(request) is messages.Pull)
             case messages.Begin():
                 await self._begin(request.options)
-                response = success({"db": self._caller.database})
+                # A driver caches this name as its home, so an alias must stay one.
+                response = success({"db": self._caller.given_database})
             case messages.Commit():
                 response = success({"bookmark": bookmark_of(await self._executor.commit())})
             case messages.Route():
@@ -362,7 +363,7 @@ class BoltHandler:
         assert not result.truncated
         bookmark = None if transaction else bookmark_of(executor.options.session or 0)
         self._has_committed = executor.may_have_committed and transaction is None
-        needs = statement.program.requirements
+        needs = statement.requirements
         database = SYSTEM_DATABASE if needs.command else needs.use or self._caller.database
         opened = OpenResult(result, bookmark, self._allocation.hand_over(), database)
         self._has_lasting_effects |= executor.may_have_committed or statement.program.may_batch
@@ -376,7 +377,7 @@ class BoltHandler:
                 "fields": list(columns),
                 "t_first": round(elapsed_ms),
                 "qid": self.session.open(result),
-                "db": self._caller.database,
+                "db": self._caller.given_database,
             }
         )
 
@@ -476,12 +477,15 @@ class BoltHandler:
     async def _apply_options(self, given: Options) -> None:
         if given.imp_user:
             self._executor.impersonate(given.imp_user)
-        principal = self._caller.principal
-        name = self._caller.database = database_name(given.db, principal)
+        caller = self._caller
+        caller.alias, caller.database = None, database_name(given.db, caller.principal)
+        if caller.database != DATABASE and self._database.may_be_alias(caller.database):
+            await self._access.follow_alias(caller)
+            self._executor.check_access()  # the target's denials may have arrived with the alias
         options = options_of(given, self._database.config.bolt_read_consistency)
         options.notifications = given.filter_over(self._default_filter)
         await self._executor.configure(options, must_exist=bool(given.db))
-        self._allocation.owner = Owner(Tenant(name, principal.tenant))
+        self._allocation.owner = Owner(Tenant(caller.database, caller.principal.tenant))
         OWNER.set(self._allocation.owner)
 
     # Responses.

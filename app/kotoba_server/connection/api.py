@@ -21,7 +21,7 @@ from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.routing import pause_s
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import database
+from kotoba_server.connection.database import database, use_database
 from kotoba_server.connection.single_request import command_failure, failure_line
 from kotoba_server.connection.tls_trust import tls_for
 
@@ -116,8 +116,14 @@ class Api:
         if not self.cluster_id:
             self.status = (await self.request("GET", _STATUS, unsettled=forming)).json()
             self.cluster_id = self.status["cluster_id"]
+        await self.follow_alias()
+
+    async def follow_alias(self) -> None:
+        """Use the target of an alias from now on, so that a switch cannot split the work."""
         if (name := database()) and name != "neo4j":
-            self._database_id = str((await self.request("GET", database_path(name))).json()["id"])
+            found = (await self.request("GET", database_path(name))).json()
+            self._database_id = str(found["id"] or "")
+            use_database(found["name"])
 
     async def __aexit__(
         self,

@@ -11,15 +11,22 @@ import httpx
 import orjson
 
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
-from kotoba_client.database_paths import path_in
+from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.client_settings import is_token
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import addressed, cluster_program, database
+from kotoba_server.connection.database import addressed, cluster_program, database, use_database
 from kotoba_server.connection.tls_trust import tls_for
 
-__all__ = ["command_failure", "failure_line", "first_in_reach", "listens_at", "request"]
+__all__ = [
+    "command_failure",
+    "failure_line",
+    "first_in_reach",
+    "follow_alias",
+    "listens_at",
+    "request",
+]
 
 _PROBE_S: Final = 1.0
 """The client adds another second for the network."""
@@ -65,6 +72,12 @@ def listens_at(address: str) -> bool:
 def _probe(url: str, path: str, tls: ssl.SSLContext | None) -> bytes:
     with Client(url, tls=tls, timeout_s=0) as node:
         return node.ask(Request(method="GET", path=path, once_s=_PROBE_S, timed=False)).content
+
+
+def follow_alias(url: str) -> None:
+    """Replace an alias in ``--database`` by its target, for all later requests."""
+    if (name := database()) and name != "neo4j":
+        use_database(request(url, "GET", database_path(name))["name"])
 
 
 def request(

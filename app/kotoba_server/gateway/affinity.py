@@ -96,7 +96,7 @@ class Forwarder:
 
 
 def _head_of(scope: Scope) -> bytes:
-    path, database = path_of(scope), caller_of(scope).database
+    path, database = path_of(scope), caller_of(scope).given_database
     if path.startswith("/v1/") and database != DATABASE:
         path = f"{DATABASE_PREFIX}{database}{path.removeprefix('/v1')}"
     headers = [header for header in scope["headers"] if header[0] not in _CHECKED_AT_ENTRY]
@@ -112,8 +112,7 @@ def _messages_of(body: bytes) -> Iterator[Message]:
 class ForwardedRequests:
     """The owner's end, which passes requests to ``admit``; implements ``TransactionOwner``."""
 
-    def __init__(self, cluster: Database, transactions: OpenTransactions, admit: ASGIApp) -> None:
-        self._cluster = cluster
+    def __init__(self, transactions: OpenTransactions, admit: ASGIApp) -> None:
         self._transactions = transactions
         self._admit = admit
 
@@ -146,7 +145,7 @@ class ForwardedRequests:
                     is_cut_off = True
 
         resolve = without_prefix if scope["path"].startswith("/v1/") else with_neo4j_database
-        await self._admit(resolve(scope, self._cluster), receive, send)
+        await self._admit(resolve(scope), receive, send)
         if is_cut_off:
             return None
         return _encode((sent["status"], sent["headers"])), sent["body"]

@@ -4,13 +4,12 @@ The prefix is removed before anything else looks at the request, so each route, 
 its fast path exist once, and metrics name no database. The scope then has:
 
 ==============  ==========================================================
-``database``    the name, in lower case
-``served``      the handle of that database, which may not exist
+``database``    the name of a database or an alias, in lower case
 ``given_path``  the path with its prefix, for redirects and the audit log
 ==============  ==========================================================
 
-The name is looked up only after the request is authorized, so that a refusal says nothing about
-which databases exist.
+Admission resolves an alias, and leaves the result in ``Caller.database``. A refusal says nothing
+about which databases and aliases exist.
 """
 
 from __future__ import annotations
@@ -20,7 +19,6 @@ from typing import Any, Final
 
 from starlette.types import Scope
 
-from cluster_core.catalog.database_table import NAME_PATTERN
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.security.principals import Principal
@@ -47,12 +45,13 @@ _RESOURCES: Final = frozenset(
 
 _RAW_PREFIX: Final = re.compile(rb"/v1/databases/[^/]*")
 
+_NAME_PATTERN: Final = "^[A-Za-z0-9][A-Za-z0-9._ -]*$"
 _PARAMETER: Final = {
     "name": "database",
     "in": "path",
     "required": True,
-    "description": "The name of the database, in any case.",
-    "schema": {"type": "string", "maxLength": 63, "pattern": NAME_PATTERN, "examples": ["neo4j"]},
+    "description": "The name of the database or of an alias, in any case.",
+    "schema": {"type": "string", "maxLength": 63, "pattern": _NAME_PATTERN, "examples": ["neo4j"]},
 }
 
 
@@ -61,7 +60,7 @@ def has_prefix_form(path: str) -> bool:
     return path.startswith("/v1/") and path[4:].partition("/")[0] in _RESOURCES
 
 
-def without_prefix(scope: Scope, cluster: Database) -> Scope:
+def without_prefix(scope: Scope) -> Scope:
     """Return the scope of a request as described above. Without a prefix it is unchanged."""
     path: str = scope["path"]
     mount, _, tail = path.partition(DATABASE_PREFIX)
@@ -75,30 +74,22 @@ def without_prefix(scope: Scope, cluster: Database) -> Scope:
         "raw_path": _RAW_PREFIX.sub(b"/v1", scope.get("raw_path") or b"", count=1),
         "given_path": path,
         "database": name,
-        "served": cluster.database(name),
     }
 
 
-def with_neo4j_database(scope: Scope, cluster: Database) -> Scope:
+def with_neo4j_database(scope: Scope) -> Scope:
     """Add the database of a path ``/db/{database}/<rest>``, which stays, and ``is_neo4j``."""
     before, _, tail = path_of(scope).partition(NEO4J_PREFIX)
     if before or not (name := tail.partition("/")[0]):
         return scope
     name = name.lower() if name.isascii() else name
     path = scope["path"].removesuffix("/")  # Neo4j ignores it
-    return {
-        **scope,
-        "path": path,
-        "database": name,
-        "served": cluster.database(name),
-        "is_neo4j": True,
-    }
+    return {**scope, "path": path, "database": name, "is_neo4j": True}
 
 
 def served_by(scope: Scope, cluster: Database) -> Graph:
     """Return the database that a request addresses."""
-    served: Graph = scope.get("served", cluster)
-    return served
+    return cluster.database(scope["caller"].database) if "database" in scope else cluster
 
 
 async def has_graph(

@@ -87,6 +87,8 @@ class Transaction:
     options: TransactionOptions
     database: str
     may_move: bool
+    targets: dict[str, str]
+    """The aliases that it has resolved. It keeps their targets, even if they are switched."""
     used: UsedPrivileges = frozenset()
 
 
@@ -176,7 +178,10 @@ class CypherExecutor:
             as_of=options.as_of,
         )
         handle.is_implicit = options.is_implicit
-        self.transaction = Transaction(handle, client, options, database, dialect.follows_use)
+        targets = {} if caller.alias is None else {caller.alias: caller.database}
+        self.transaction = Transaction(
+            handle, client, options, database, dialect.follows_use, targets
+        )
         return self.transaction
 
     def resume(self, transaction: Transaction) -> None:
@@ -215,13 +220,28 @@ class CypherExecutor:
         statement = await self._served(self.caller.database).prepare_cypher(
             text, parameters, integer_ids=self.dialect.integer_ids, convert=False
         )
+        if (needs := statement.program.requirements).use or needs.inner_use:
+            statement = await self._cluster.resolve_use(statement, self._target_of)
         entry = self.caller.log_entry
         return entry.watch(statement, self.options.as_of) if entry and is_logged else statement
+
+    async def _target_of(self, name: str) -> str:
+        """Resolve the name in a ``USE``, at most once in a transaction."""
+        caller, transaction = self.caller, self.transaction
+        if name == caller.given_database:
+            return caller.database
+        targets = {} if transaction is None else transaction.targets
+        if name not in targets and self._cluster.may_be_alias(name):
+            targets[name] = await self._access.target_of(caller, name)
+            self.check_access()  # the target's denials may have arrived with the alias
+            if transaction is not None:
+                self.resume(transaction)
+        return targets.get(name, name)
 
     async def run(self, statement: Statement, idempotency_key: str | None = None) -> CypherResult:
         """Authorize a statement, and run it in the open transaction or else in its own."""
         caller, options, program = self.caller, self.options, statement.program
-        database = program.requirements.database_in(caller.database)
+        database = statement.requirements.database_in(caller.database)
         writes = program.access != "read"
         with self._access.authorizing_statement(caller, statement, database):
             if writes and options.read_only:
@@ -273,12 +293,13 @@ class CypherExecutor:
         self, transaction: Transaction, statement: Statement, database: str
     ) -> Transaction:
         """Return the transaction for a statement on ``database``. Raises CypherError."""
-        needs = statement.program.requirements
+        needs, targets = statement.requirements, transaction.targets
         if transaction.may_move and needs.uses_graph:
             if database != transaction.database and transaction.handle.is_open:
                 await self._cluster.find_database(database)
                 self.rollback()
                 transaction = self.begin(database)
+                transaction.targets = targets
             transaction.may_move = False
         needs.require_transaction_on(transaction.database, database)
         return transaction

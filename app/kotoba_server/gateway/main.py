@@ -174,9 +174,7 @@ class Gateway:
         """Lets the HTTP server serve a point read without creating a task."""
         self._handlers: DataHandlers = api.state.handlers
         self._in_flight = 0
-        self.database.forwarding.local = ForwardedRequests(
-            self.database, self._handlers.transactions, self._admit
-        )
+        self.database.forwarding.local = ForwardedRequests(self._handlers.transactions, self._admit)
 
     @property
     def api(self) -> FastAPI:
@@ -215,9 +213,9 @@ class Gateway:
             await self.api(scope, receive, send)
             return
         if DATABASE_PREFIX in scope["path"]:
-            scope = without_prefix(scope, self.database)
+            scope = without_prefix(scope)
         elif NEO4J_PREFIX in scope["path"]:
-            scope = with_neo4j_database(scope, self.database)
+            scope = with_neo4j_database(scope)
         if scope["type"] == "websocket":
             await serve_socket(self.api, self.origins, self.access, scope, receive, send)
         elif has_origin(scope):
@@ -261,7 +259,7 @@ class Gateway:
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         caller = caller_of(scope)
         send = self.access.audit.audited(caller, send)
-        serve = self._serve_named if "served" in scope else self._serve
+        serve = self._serve_named if "database" in scope else self._serve
         OWNER.set(Owner(Tenant(caller.database, caller.identity.tenant)))
         self._in_flight += 1
         try:
@@ -288,7 +286,7 @@ class Gateway:
         """
         if caller_of(scope).need is not SIGNED_IN and not scope["path"].endswith("/v1/restore"):
             try:
-                await self.database.find_database(scope["database"])
+                await self.database.find_database(caller_of(scope).database)
             except KotobaError as error:
                 await to_fastapi(response := response_for(error, scope))(scope, receive, send)
                 self.metrics.observe("other", scope["method"], response.status, 0.0)

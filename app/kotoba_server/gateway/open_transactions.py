@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo, transaction_id
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.executor import CypherExecutor, Transaction
@@ -44,6 +44,8 @@ class OpenTransactions:
     def __init__(self, database: Database) -> None:
         self._limits = database.config.limits
         self._entries: dict[str, _Entry] = {}
+        self._ids: dict[str, str] = {}
+        """The real id for each that begins with an alias. Neo4j's URLs have only the number."""
 
     def begin(self, executor: CypherExecutor) -> str:
         """Begin a transaction, and return its id. Raises RateLimited or Overloaded."""
@@ -53,6 +55,7 @@ class OpenTransactions:
         }
         if len(self._entries) - len(live) > limits.open_transactions_max:
             self._entries = live
+            self._ids = {given: real for given, real in self._ids.items() if real in live}
         owner = _owner(caller.identity)
         own = sum(entry.owner[0] == owner[0] for entry in live.values())
         if owner[0] and own >= limits.key_reads_max:
@@ -62,13 +65,16 @@ class OpenTransactions:
         expires_at = time.time() + (timeout_ms or limits.open_transaction_ms) / 1000
         renews = executor.dialect.has_idle_timeout and timeout_ms is None
         self._entries[transaction.handle.id] = _Entry(transaction, owner, expires_at, renews)
+        if caller.alias is not None:
+            number = transaction.handle.id.rpartition("-")[2]
+            self._ids[transaction_id(caller.alias, number)] = transaction.handle.id
         return transaction.handle.id
 
     def expires_at(self, id: str) -> float:
         return self._entries[id].expires_at
 
     def holds(self, id: str) -> bool:
-        return id in self._entries
+        return id in self._entries or id in self._ids
 
     def impersonated_client(self, id: str, identity: Principal) -> ClientInfo | None:
         """Return the client of a transaction in which ``identity`` impersonates another user."""
@@ -86,11 +92,14 @@ class OpenTransactions:
         Raises NotFound, Forbidden if the privileges of an earlier request were revoked, or
         InvalidRequest if another request uses the transaction.
         """
-        entry, caller = self._entries.get(id), executor.caller
+        entry, caller = self._entries.get(self._ids.get(id, id)), executor.caller
         if entry is None or entry.owner != _owner(caller.identity):
             raise NotFound("No reachable server has this transaction. It may have ended")
+        if (target := entry.transaction.targets.get(caller.given_database)) is not None:
+            caller.alias, caller.database = caller.given_database, target
         if (logged := caller.log_entry) is not None:
-            logged.transaction_id, logged.metadata = id, entry.transaction.options.metadata
+            logged.database, logged.transaction_id = caller.database, entry.transaction.handle.id
+            logged.metadata = entry.transaction.options.metadata
         if entry.is_busy:
             raise InvalidRequest("This transaction is still running another request")
         entry.is_busy = True

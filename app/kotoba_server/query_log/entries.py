@@ -93,7 +93,7 @@ class Entry:
         """Return the statement to run in place of ``statement``, which reports its end here."""
         self.query = masked(statement.text, literals=self.log.masks_literals)
         self.unparsed, self.is_watching = None, True
-        self.database = statement.program.requirements.use or self.database
+        self.database = statement.requirements.use or self.database
         if as_of is not None:
             self.details.note_as_of(as_of)
         return statement._replace(on_end=self._end_statement)

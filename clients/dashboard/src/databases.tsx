@@ -12,7 +12,7 @@ const permitted = signal<readonly Database[]>();
 
 /** The page's database, once it is known. */
 export const listedDatabase = computed(() =>
-  permitted.value?.find(({ name }) => name === pageDatabase),
+  permitted.value?.find(({ name, aliases = [] }) => [name, ...aliases].includes(pageDatabase)),
 );
 
 /** True if the page must say which database it means. */

@@ -398,6 +398,8 @@ class Database(Struct, frozen=True, kw_only=True, omit_defaults=True):
     partition_count: int
     created_at: str | None
     """None for ``neo4j``."""
+    aliases: list[str] | None = None
+    """Its other names."""
 
 
 class Edge(PropertyAccess, Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -713,7 +713,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Get a database */
+        /**
+         * Get a database
+         * @description An alias gives its target.
+         */
         get: operations["get_database"];
         put?: never;
         post?: never;
@@ -3190,6 +3193,12 @@ export interface components {
              * @description Null for `neo4j`.
              */
             created_at: string | null;
+            /**
+             * Aliases
+             * @description Its other names.
+             * @default []
+             */
+            aliases?: string[];
         };
         /**
          * DatabaseRequest
@@ -15259,7 +15268,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -15456,7 +15465,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -15588,7 +15597,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -15745,7 +15754,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -15880,7 +15889,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16007,7 +16016,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16135,7 +16144,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16248,7 +16257,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16390,7 +16399,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16537,7 +16546,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16634,7 +16643,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16753,7 +16762,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 id: string;
             };
@@ -16891,7 +16900,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -16988,7 +16997,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -17128,7 +17137,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 label: string;
                 property: string;
@@ -17236,7 +17245,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -17333,7 +17342,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -17479,7 +17488,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -17576,7 +17585,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -17704,7 +17713,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 /** @description Your name for this load. */
                 initial: string;
@@ -17812,7 +17821,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 /** @description Your name for this load. */
                 initial: string;
@@ -17951,7 +17960,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 /** @description Your name for this load. */
                 initial: string;
@@ -18081,7 +18090,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 id: string;
             };
@@ -18182,7 +18191,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -18279,7 +18288,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -18390,7 +18399,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 cid: string;
             };
@@ -18526,7 +18535,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 cid: string;
             };
@@ -18665,7 +18674,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 cid: string;
             };
@@ -18786,7 +18795,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 cid: string;
             };
@@ -18899,7 +18908,7 @@ export interface operations {
                 "Kotoba-Session"?: string;
             };
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 cid: string;
             };
@@ -19004,7 +19013,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19125,7 +19134,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19213,7 +19222,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19282,7 +19291,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19370,7 +19379,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19458,7 +19467,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19548,7 +19557,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;
@@ -19636,7 +19645,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 partition: string;
             };
@@ -19725,7 +19734,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
                 partition: string;
             };
@@ -19862,7 +19871,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description The name of the database, in any case. */
+                /** @description The name of the database or of an alias, in any case. */
                 database: string;
             };
             cookie?: never;

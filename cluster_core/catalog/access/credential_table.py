@@ -1,4 +1,4 @@
-"""Credential table: the API keys, users and roles that the meta group replicates.
+"""Credential table: the API keys, users, roles and aliases that the meta group replicates.
 
 The table is one value, so a change is atomic across keys and users. The leader validates each
 change against the newest table, including changes in flight. Every server reads its own replica,
@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, TypeVar
 
 import msgspec
@@ -32,7 +32,7 @@ from msgspec.structs import replace
 from cluster_core.catalog import journal
 from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
 from cluster_core.catalog.access.principals import Principals
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials, User
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, ApiKey, Credentials, User
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
@@ -104,6 +104,9 @@ class CredentialTable:
     ``founded`` has the credentials given at bootstrap. ``age_ms`` returns the staleness bound of
     the local meta replica, or None if it is unknown.
     """
+
+    alias_validator: Callable[[], Awaitable[Callable[[Alias], None]]]
+    """Set by ``Aliases``. The check that it returns holds for the current turn."""
 
     def __init__(
         self,
@@ -297,9 +300,14 @@ class CredentialTable:
         return _unless_known(table, version)
 
     async def _serve_swap(self, peer: NodeId, swap: _Swap) -> Table | None:
+        validate = await self.alias_validator() if swap.accounts.aliases else None
+
         def swapped(table: Table) -> tuple[None, Credentials]:
             if table.version != swap.version:
                 raise _Outdated("the credentials have changed")
+            if validate is not None:
+                for alias in sorted({*swap.accounts.aliases} - {*table.accounts.aliases}):
+                    validate(alias)
             after = Credentials(table.keys, swap.accounts)
             _require_allowed(table.credentials, after)
             if swap.inert_users:
@@ -330,6 +338,9 @@ class CredentialTable:
         table = _write(draft, evaluation, before, after, inert_users)
         await self._meta.propose(replica, draft)
         return result, table
+
+    def proposed_aliases(self, evaluation: Evaluation) -> tuple[Alias, ...]:
+        return self._newest(evaluation).accounts.aliases
 
     def adopt(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
         """Add the credentials of another cluster, as part of ``draft``. Ours win a conflict."""
@@ -370,11 +381,13 @@ class CredentialTable:
     def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
         """Mirror the primary's credentials on a standby, dropping those that the primary has
         dropped. Those created locally stay, unless the primary has one of the same name.
+        Local aliases go, since they could hide the primary's databases.
         """
         before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
         others = self._storable(others)
         labels = _labels_of(others)
-        after = before.credentials.overlaid(others, dropping=lent.decode().split())
+        own = Credentials(before.keys, replace(before.accounts, aliases=()))
+        after = own.overlaid(others, dropping=lent.decode().split())
         if labels == lent and after.entries() == before.credentials.entries():
             return
         if _keeps_invariants(before.credentials, after):
@@ -382,7 +395,7 @@ class CredentialTable:
             draft.put(_BORROWED_KEY, labels)
 
     def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
-        """Revoke the grants and keys of a database, as part of ``draft``, which drops it."""
+        """Remove the grants, keys and aliases of a database in ``draft``, which drops it."""
         before = self._newest(evaluation)
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:
@@ -437,7 +450,7 @@ def _require_borrowed_unchanged(evaluation: Evaluation, before: Accounts, after:
     if any(old.get(label) != new.get(label) for label in borrowed):
         raise ReadOnly(
             f"this cluster is a standby of {mode.source or 'another'}, and mirrors its users, "
-            "roles and limited keys; change them there",
+            "roles, aliases and limited keys; change them there",
             mode=mode.name,
             source=mode.source,
         )

@@ -55,7 +55,8 @@ def denials_for_copy(accounts: Accounts, source: str, copy: str) -> set[Denial]:
 
     One on the home graph counts if that may be ``source`` for any member of its role.
     """
-    residents = (user for user in accounts.users if user.home == source)
+    names = {source, *(alias.name for alias in accounts.aliases if alias.target == source)}
+    residents = (user for user in accounts.users if user.home in names)
     roles_at_home = {role for user in residents for role in (*user.roles, PUBLIC)}
 
     def holds(denial: Denial) -> bool:

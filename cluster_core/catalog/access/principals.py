@@ -66,6 +66,7 @@ class Principals:
         self.is_open: Final = credentials.is_open and not local_keys
         self.users: Final = {user.name: user for user in accounts.users}
         self.roles: Final = accounts.roles_by_name()
+        self.aliases: Final = {alias.name: alias for alias in accounts.aliases}
         self._keys = {key.id: (key, key_principal(key)) for key in (*credentials.keys, *local_keys)}
         for limited in accounts.limited_keys:
             key = limited.key
@@ -135,7 +136,7 @@ class Principals:
                 self._effective.clear()
             found = self._effective[roles, home] = effective(
                 (self.roles[role] for role in roles if role in self.roles),
-                home or DEFAULT_HOME,
+                self.aliases[home].target if home in self.aliases else home or DEFAULT_HOME,
                 is_admin=ADMIN in roles,
                 opts_in=self.restricted_writes,
             )

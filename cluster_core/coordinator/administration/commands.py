@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.credentials import ADMIN, Accounts, User
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
+from cluster_core.coordinator.administration.aliases import alter_alias, create_alias, drop_alias
 from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.coordinator.administration.databases import (
@@ -33,10 +34,12 @@ _FLAGS: Final = frozenset(
         "must_change_password",
         "is_suspended",
         "removes_home",
+        "drops_aliases",
     )
 )
 """The arguments that keywords give. Any other may come from a parameter."""
 _LISTS: Final = frozenset(("roles", "users", "databases", "verbs", "elements", "names", "keys"))
+_MAPS: Final = frozenset(("options", "properties"))
 _NAME_SHOWN_MAX: Final = 64
 
 
@@ -78,6 +81,9 @@ _COMMANDS: Final = {
     "CREATE DATABASE": _Command("create the specified database", create_database),
     "ALTER DATABASE": _Command("alter the specified database", alter_database),
     "DROP DATABASE": _Command("delete the specified database", drop_database),
+    "CREATE ALIAS": _Command("create the specified database alias", create_alias),
+    "ALTER ALIAS": _Command("alter the specified database alias", alter_alias),
+    "DROP ALIAS": _Command("delete the specified database alias", drop_alias),
     "ALTER DBMS": _Command("set the compatibility level", set_level),
 }
 
@@ -86,10 +92,13 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
     """Execute the command ``name``, and return False if it changed nothing."""
     for argument, value in arguments.items():
         values = value if argument in _LISTS else [value]
-        if argument not in (*_FLAGS, "options") and any(type(item) is not str for item in values):
+        if argument not in _FLAGS | _MAPS and any(type(item) is not str for item in values):
             raise type_error(f"the parameters of {name} must be strings")
     command = _COMMANDS[name]
     await require_level(name, request)
+    if "databases" in arguments:  # privileges belong to the target of an alias
+        targets = await request.catalog.aliases.resolve(arguments["databases"], request.deadline)
+        arguments = {**arguments, "databases": targets}
     try:
         return await _reviewed(name, arguments, request)
     except (DatabaseExists, DatabaseNotFound):

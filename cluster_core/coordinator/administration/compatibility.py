@@ -41,7 +41,7 @@ async def _manages_existing(command: str, request: Request) -> bool:
             return True
         case "CREATE DATABASE":
             return False
-        case "ALTER DATABASE" | "DROP DATABASE":
+        case "ALTER DATABASE" | "DROP DATABASE" | "CREATE ALIAS" | "ALTER ALIAS" | "DROP ALIAS":
             return len(catalog.databases.list(with_dropping=True)) > 1
         case _:
             return bool((await catalog.credentials.read(request.deadline)).accounts.users)

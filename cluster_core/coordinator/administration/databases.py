@@ -38,14 +38,16 @@ async def create_database(
     """A replacement is a drop and then a creation, so its arguments are validated first."""
     name, partition_count = valid_name(name), _partition_count(options)
     if or_replace:
-        await drop_database(request, name, if_exists=True)
+        with suppress(NotFound):
+            await request.catalog.databases.drop(name, request.deadline)
     try:
         await request.catalog.databases.create(name, partition_count, request.deadline)
     except AlreadyExists:
         if if_not_exists:
             return False
         failure = f"Failed to create the specified database '{name}'"
-        raise DatabaseExists(f"{failure}: Database already exists.") from None
+        kind = "Database alias" if name in request.catalog.aliases.known else "Database"
+        raise DatabaseExists(f"{failure}: {kind} already exists.") from None
     return True
 
 
@@ -63,15 +65,18 @@ async def alter_database(request: Request, name: str, if_exists: bool, capture_m
     if capture_mode.upper() != "FULL":
         raise InvalidRequest("txLogEnrichment is always 'FULL', because the history is always kept")
     known = await request.catalog.databases.recent(request.deadline)
-    if not if_exists and all(info.name != name.lower() for info in known):
+    if not if_exists and all(
+        info.name != request.catalog.aliases.target_of(name) for info in known
+    ):
         failure = f"Failed to alter the specified database '{name[:63]}'"
         raise DatabaseNotFound(f"{failure}: Database does not exist.")
     return False
 
 
-async def drop_database(request: Request, name: str, if_exists: bool) -> bool:
+async def drop_database(request: Request, name: str, if_exists: bool, drops_aliases: bool) -> bool:
+    (target,) = await request.catalog.aliases.resolve([name], request.deadline)
     with suppress(NotFound):
-        await request.catalog.databases.drop(name, request.deadline)
+        await request.catalog.databases.drop(target, request.deadline, drops_aliases=drops_aliases)
         return True
     if if_exists:
         return False
@@ -97,7 +102,8 @@ async def listed_databases(request: Request, *name: str | None) -> list[Row]:
     known = await request.catalog.databases.recent(request.deadline)
     rows = [_standard(request, info) for info in known if request.client.principal.lists(info.name)]
     rows.append(_row(request, SYSTEM_DATABASE, "online", 0) | {"type": "system"})
-    chosen = (row for row in rows if not name or row["name"] == str(name[0]).lower())
+    wanted = [request.catalog.aliases.target_of(str(given)) for given in name]
+    chosen = (row for row in rows if not wanted or row["name"] in wanted)
     return sorted(chosen, key=lambda row: row["name"])
 
 
@@ -113,11 +119,12 @@ def _standard(request: Request, info: DatabaseInfo) -> Row:
 def _row(request: Request, name: str, state: str, database: int) -> Row:
     """Describe a database as this server sees it. ``database`` is the id whose mode applies."""
     is_writable = state == "online" and request.catalog.is_writable(database)
+    home = request.catalog.aliases.target_of(request.client.principal.home or DATABASE)
     requested, current, message = _STATUSES[state]
     return {
         "name": name,
         "type": "standard",
-        "aliases": [],
+        "aliases": request.catalog.aliases.names_of(name),
         "access": "read-write" if is_writable else "read-only",
         "address": request.catalog.bolt_address(),
         "role": "primary",
@@ -126,7 +133,7 @@ def _row(request: Request, name: str, state: str, database: int) -> Row:
         "currentStatus": current,
         "statusMessage": message,
         "default": name == DATABASE,
-        "home": name == (request.client.principal.home or DATABASE),
+        "home": name == home,
         "constituents": [],
         "options": {},
     }

@@ -32,6 +32,7 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Permission, Principal
+from cluster_core.coordinator.administration.aliases import listed_aliases
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases
@@ -259,6 +260,7 @@ LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
     "executors": _executors,
     "completion": completion,
     "edition": edition,
+    "aliases": listed_aliases,
     "databases": listed_databases,
     "default database": lambda request: listed_databases(request, DATABASE),
     "home database": lambda request: listed_databases(

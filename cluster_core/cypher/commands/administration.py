@@ -26,7 +26,9 @@ from cluster_core.errors import Forbidden
 
 __all__ = ["AdministrationProgram"]
 
-_NAMING: Final = frozenset(("name", "new_name", "copy_of", "home", "roles", "users", "databases"))
+_NAMING: Final = frozenset(
+    ("name", "new_name", "copy_of", "home", "roles", "users", "databases", "target")
+)
 _ACTIONS: Final = {
     **{ACTIONS[action].words: action for action in ADMINISTRATION},
     "GRANT ROLE": "assign_role",
@@ -64,7 +66,8 @@ class AdministrationProgram:
         )
         self.access: Access = "read" if mode == "explain" else "schema"
         if self._arguments.requirements.privileges != ("access",):
-            raise syntax_error("UnexpectedSyntax", "OPTIONS cannot read the graph", command.start)
+            clause = "PROPERTIES" if "properties" in command.arguments else "OPTIONS"
+            raise syntax_error("UnexpectedSyntax", f"{clause} cannot read the graph", command.start)
         self.requirements = Requirements(
             tuple(sorted(_privileges(command))),
             command=command.name,
@@ -120,6 +123,8 @@ def _privileges(command: Administration) -> set[str]:
     names = [command.name]
     if has_flag("or_replace"):
         names.append(command.name.replace("CREATE", "DROP"))
+    if has_flag("drops_aliases"):
+        names.append("DROP ALIAS")
     return {_ACTIONS.get(name, ADMIN) for name in names}
 
 

@@ -1,4 +1,4 @@
-"""Parser of administration commands: users, roles, privileges and databases.
+"""Parser of administration commands: users, roles, privileges, databases and aliases.
 
 A command becomes its name and a map of arguments, which are constants and parameters. A ``SHOW``
 becomes the subject and the arguments of a listing (``procedures/administration.py``).
@@ -70,8 +70,10 @@ def _created(parser: TokenStream, name: Expression, *, replace: bool) -> _Argume
     return {"name": name, "or_replace": Constant(replace), "if_not_exists": Constant(if_not_exists)}
 
 
-def _existing(parser: TokenStream) -> _Arguments:
-    return {"name": simple_name(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+def _existing(
+    parser: TokenStream, read: Callable[[TokenStream], Expression] = simple_name
+) -> _Arguments:
+    return {"name": read(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
 
 
 def _renamed(parser: TokenStream) -> _Arguments:
@@ -191,19 +193,19 @@ def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arg
     arguments = _created(parser, database_name(parser), replace=replace)
     if parser.key == "TOPOLOGY":
         raise _unsupported(parser, "every database has the cluster's replication factor")
-    arguments["options"] = MapOf([], [])
-    if parser.accept("OPTIONS"):
-        if parser.key not in ("{", PARAMETER):
-            raise parser.unexpected("a map or a parameter")
-        arguments["options"] = parser.postfixed()
-    return arguments | _waiting(parser)
+    return arguments | {"options": _map_after(parser, "OPTIONS")} | _waiting(parser)
+
+
+def _map_after(parser: ExpressionParser, keyword: str) -> Expression:
+    if not parser.accept(keyword):
+        return MapOf([], [])
+    if parser.key not in ("{", PARAMETER):
+        raise parser.unexpected("a map or a parameter")
+    return parser.postfixed()
 
 
 def _alter_database(parser: TokenStream) -> _Arguments:
-    arguments = {
-        "name": database_name(parser),
-        "if_exists": Constant(parser.accept("IF", "EXISTS")),
-    }
+    arguments = _existing(parser, database_name)
     if parser.accept("SET", "DEFAULT", "LANGUAGE"):
         raise _unsupported(parser, NO_DEFAULT_LANGUAGE)
     if not parser.accept("SET", "OPTION", "TXLOGENRICHMENT"):
@@ -223,16 +225,51 @@ def _string(parser: TokenStream) -> Expression:
 
 
 def _drop_database(parser: TokenStream) -> _Arguments:
-    arguments = {
-        "name": database_name(parser),
-        "if_exists": Constant(parser.accept("IF", "EXISTS")),
-    }
-    for words in (("RESTRICT",), ("CASCADE", "ALIAS"), ("CASCADE", "ALIASES")):
-        parser.accept(*words)  # there are no aliases
+    arguments = _existing(parser, database_name)
+    parser.accept("RESTRICT")
+    cascades = parser.accept("CASCADE", "ALIAS") | parser.accept("CASCADE", "ALIASES")
+    arguments["drops_aliases"] = Constant(cascades)
     if parser.key == "DUMP":
         raise _unsupported(parser, "DUMP DATA is not supported: take a backup before the drop")
     parser.accept("DESTROY", "DATA")
     return arguments | _waiting(parser)
+
+
+# Aliases.
+
+
+def _create_alias(parser: ExpressionParser, *, replace: bool = False) -> _Arguments:
+    arguments = _created(parser, database_name(parser), replace=replace)
+    parser.expect("FOR", "DATABASE")
+    arguments["target"] = database_name(parser)
+    _refuse_remote(parser)
+    return arguments | {"properties": _map_after(parser, "PROPERTIES")}
+
+
+def _alter_alias(parser: ExpressionParser) -> _Arguments:
+    arguments = _existing(parser, database_name)
+    parser.expect("SET", "DATABASE")
+    changes: _Arguments = {}
+    while parser.key in ("TARGET", "PROPERTIES") and parser.key.lower() not in changes:
+        if parser.accept("TARGET"):
+            changes["target"] = database_name(parser)
+        else:
+            changes["properties"] = _map_after(parser, "PROPERTIES")
+    _refuse_remote(parser)
+    if not changes:
+        raise parser.unexpected("`TARGET` or `PROPERTIES`")
+    return arguments | changes
+
+
+def _refuse_remote(parser: TokenStream) -> None:
+    if parser.key in ("AT", "USER", "PASSWORD", "DRIVER"):
+        raise _unsupported(parser, "there are no remote aliases: the target is in this cluster")
+
+
+def _drop_alias(parser: TokenStream) -> _Arguments:
+    arguments = _existing(parser, database_name)
+    parser.expect("FOR", "DATABASE")
+    return arguments
 
 
 # The tables of commands.
@@ -273,6 +310,12 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     },
     "ALTER DATABASE": {"ALTER DATABASE": _alter_database},
     "DROP DATABASE": {"DROP DATABASE": _drop_database},
+    "CREATE ALIAS": {
+        "CREATE ALIAS": _create_alias,
+        "CREATE OR REPLACE ALIAS": partial(_create_alias, replace=True),
+    },
+    "ALTER ALIAS": {"ALTER ALIAS": _alter_alias},
+    "DROP ALIAS": {"DROP ALIAS": _drop_alias},
     "ALTER DBMS": {"ALTER DBMS": _alter_dbms},
 }
 """For each command: the words that can begin it, and the parser of the rest."""
@@ -280,10 +323,7 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
 _VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "ALTER", "RENAME")
 _REFUSALS: Final = {
     _NOT_ALTERED: (*product(("RENAME", "START", "STOP"), ("DATABASE",)),),
-    "there are no aliases or composite databases": (
-        *product(_VERBS, ("COMPOSITE DATABASE",)),
-        *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),
-    ),
+    "there are no composite databases": (*product(_VERBS, ("COMPOSITE DATABASE",)),),
     NOT_IMMUTABLE: (
         *product(("GRANT", "DENY", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
     ),
@@ -325,6 +365,8 @@ def shown_administration(parser: TokenStream) -> _Shown | None:
     if _accept_noun(parser, "DATABASE"):
         has_name = parser.key not in (END, ";", "YIELD", "WHERE")
         return "databases", [database_name(parser)] if has_name else []
+    if parser.accept("ALIAS") or parser.accept("ALIASES"):
+        return _shown_aliases(parser)
     if _accept_noun(parser, "USER"):
         return _shown_users(parser)
     is_populated = parser.accept("POPULATED")
@@ -338,6 +380,13 @@ def shown_administration(parser: TokenStream) -> _Shown | None:
         return _shown_privileges(parser, "role", [])
     parser.position = start
     return None
+
+
+def _shown_aliases(parser: TokenStream) -> _Shown:
+    names = [] if parser.key in ("FOR", END, ";") else [database_name(parser)]
+    if not (parser.accept("FOR") and _accept_noun(parser, "DATABASE")):
+        raise parser.unexpected("`FOR DATABASES`")
+    return "aliases", names
 
 
 def _shown_users(parser: TokenStream) -> _Shown:

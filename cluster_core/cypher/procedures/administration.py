@@ -37,6 +37,8 @@ _DATABASE: Final = {
     "constituents": _L,
     "options": Kind.MAP,
 }
+_ALIAS_DETAILS: Final = dict.fromkeys(("driver", "properties"), Kind.MAP)
+_ALIAS: Final = dict.fromkeys(("name", "composite", "database", "location", "url", "user"), _S)
 _ONE_DATABASE: Final = {
     name: _DATABASE[name] for name in _DATABASE if name not in ("default", "home")
 }
@@ -106,6 +108,9 @@ SHOWN: Final = dict(
         ),
         _listing("user privileges", _NAMES, _PRIVILEGE | {"user": _S}),
         _listing("user privileges as commands", _COMMANDS, _COMMAND, _IMMUTABLE),
+        _listing(
+            "aliases", {"name": _S}, _ALIAS | _ALIAS_DETAILS, _ALIAS_DETAILS, needs=["show_alias"]
+        ),
         _listing("databases", {"name": _S}, _DATABASE, _DATABASE_DETAILS),
         _listing("default database", {}, _ONE_DATABASE, _DATABASE_DETAILS),
         _listing("home database", {}, _ONE_DATABASE, _DATABASE_DETAILS),

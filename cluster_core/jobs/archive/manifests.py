@@ -9,7 +9,8 @@ consists of *parts*. A part is a full backup or an increment of one database. A 
 to a chain has two parts in one increment: its earliest state, and the changes since.
 
 A backup in which a role has rules, if only in the history, has format 3, or 4 for those of
-cluster version 13. Their layout is that of format 2. Releases that would ignore a rule refuse it.
+cluster version 13 and for aliases. Their layout is that of format 2. Releases that would ignore a
+rule or an alias refuse it.
 
 Outside the history, timestamps, CIDs and hashes are text in the files, and numbers or bytes in
 memory.
@@ -464,15 +465,15 @@ def _seal_with_parts(backup: _FileWithParts) -> str:
     return digest_of(msgspec.json.encode(sealed)).hex()
 
 
-def _as_sealed(accounts: Accounts) -> Accounts:
+def _as_sealed(accounts: Accounts) -> tuple[object, ...]:
     """Return a value that is encoded as the oldest release that reads these accounts would."""
     users, roles = accounts.users, accounts.roles
     match accounts.needed_version:
         case 0:
-            return replace(accounts, users=_cut(users, "uid"), roles=_cut(roles, "rules"))
+            return _cut(users, "uid"), _cut(roles, "rules"), accounts.limited_keys
         case versions.ROLE_RULES:
-            return replace(accounts, roles=_cut(roles, "action_rules"))
-    return accounts
+            return users, _cut(roles, "action_rules"), accounts.limited_keys
+    return astuple(accounts)
 
 
 def _cut(entries: Sequence[msgspec.Struct], field: str) -> tuple[tuple[Any, ...], ...]:

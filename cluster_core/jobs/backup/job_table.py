@@ -175,8 +175,9 @@ class JobTable:
         if wish.databases is None or ALL_DATABASES in wish.databases:
             return wish
         names = set()
+        targets = {alias.name: alias.target for alias in self._databases.aliases()}
         for name in wish.databases:
-            if (info := self._databases.find(name)) is None:
+            if (info := self._databases.find(targets.get(name.lower(), name))) is None:
                 raise NotFound(f"there is no database `{name[:63]}`")
             names.add(info.name)
         return msgspec.structs.replace(wish, databases=tuple(sorted(names)))

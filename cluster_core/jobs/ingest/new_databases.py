@@ -12,13 +12,14 @@ reports their obstacles as its own, and publishes or drops them all.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Annotated, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.catalog.credentials import Alias
 from cluster_core.catalog.database_table import DatabaseId, valid_name
 from cluster_core.catalog.databases import PARTITIONS_MAX, Databases
 from cluster_core.catalog.meta_group import MetaGroup
@@ -64,6 +65,7 @@ class NewDatabases:
         """The chain of a cluster's restore, which all its part jobs read."""
         self._meta = meta
         self._databases = databases
+        databases.creation_guards.append(self._require_unreserved)
         meta.serve(_CREATE, self._serve_create)
 
     # One database.
@@ -118,13 +120,20 @@ class NewDatabases:
         for database in databases:
             await self._databases.begin_drop(database)
 
-    def require_free(self, names: Iterable[str]) -> None:
-        for name in names:
-            if self._databases.find(name) is not None:
+    def require_free(self, names: Iterable[str], aliases: Collection[Alias]) -> None:
+        taken = {alias.name for alias in set(self._databases.aliases()).difference(aliases)}
+        for name in (*names, *(alias.name for alias in aliases)):
+            if name in taken or self._databases.find(name) is not None:
                 raise AlreadyExists(
-                    f"the backup has a database `{name}`, and so has this cluster: drop it, or "
-                    "restore one database at a time"
+                    f"the backup has a database or alias `{name}`, and so has this cluster: drop "
+                    "it, or restore one database at a time"
                 )
+
+    def _require_unreserved(self, name: str, evaluation: Evaluation) -> None:
+        """A restore adds its aliases last. They must not hide a database created meanwhile."""
+        job = newest_job(evaluation)
+        if job and not job.is_over and any(alias.name == name for alias in job.accounts.aliases):
+            raise AlreadyExists(f"an alias `{name}` is being restored")
 
     async def advance(self, whole: IngestJob, chain: Chain) -> None:
         """Take note of the part jobs of a cluster's restore, and begin the next if there is room.

@@ -219,6 +219,10 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
         if user.home is not None:
             add = f"ALTER {name} SET HOME DATABASE {backticked(user.home)}"
             yield _fact(f"the home of {subject}", add, f"ALTER {name} REMOVE HOME DATABASE")
+    for alias in accounts.aliases:
+        form = f"ALIAS {backticked(alias.name)} FOR DATABASE"
+        add = f"CREATE {form} {backticked(alias.target)}"
+        yield _fact(f"the alias {alias.name} of {alias.target}", add, f"DROP {form}")
     yield from _privileges(credentials, accounts.users)
 
 

@@ -23,7 +23,7 @@ from cluster_core.catalog.access.denials import (
     united,
 )
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Credentials
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for
 from cluster_core.common.config import ClusterConfig
@@ -130,7 +130,7 @@ class RestorePlanner:
         job = replace(
             job,
             api_keys=credentials.keys,
-            accounts=credentials.accounts,
+            accounts=replace(credentials.accounts, aliases=_aliases_in(chain)),
             denials=denials,
             level=self._level_of(request, chain),
             is_unprotected=not with_keys and self._exposes(last),
@@ -200,7 +200,9 @@ class RestorePlanner:
         return tuple(missing), list(notes.of_denials(missing, sorted(lost), accounts))
 
     def _require_rules(self, needed_version: int) -> None:
-        require_version(self._cluster_version(), needed_version, "a backup with these privileges")
+        require_version(
+            self._cluster_version(), needed_version, "a backup with these privileges or aliases"
+        )
 
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
@@ -374,6 +376,13 @@ def _require_compatible(
 
 def _has_credentials(backup: Manifest) -> bool:
     return bool(backup.api_keys or backup.accounts.users)
+
+
+def _aliases_in(chain: Chain) -> tuple[Alias, ...]:
+    """Return the aliases of the restored databases. They return also without the credentials."""
+    aliases = credentials_at(chain.backups[-1], chain.as_of).accounts.aliases
+    restored = set(chain.databases())
+    return tuple(alias for alias in aliases if alias.target in restored)
 
 
 def _accounts_around(chain: Chain) -> list[Accounts]:

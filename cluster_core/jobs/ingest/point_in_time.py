@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.credentials import Accounts, ApiKey, Credentials, User, id_of
+from cluster_core.catalog.credentials import ApiKey, Credentials, User, id_of
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
@@ -110,7 +110,8 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
 
     keys, users = tuple(map(key, credentials.keys)), tuple(map(user, accounts.users))
     limited = tuple(replace(it, key=key(it.key)) for it in accounts.limited_keys)
-    return result._replace(credentials=Credentials(keys, Accounts(users, accounts.roles, limited)))
+    accounts = replace(accounts, users=users, limited_keys=limited)
+    return result._replace(credentials=Credentials(keys, accounts))
 
 
 def _definition(index: ArchivedIndex) -> IndexDefinition:

@@ -155,7 +155,7 @@ class Restores:
             require_room_for(count, self._config.limits, self._cluster_version())
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
-            self._new.require_free(request.others.names)
+            self._new.require_free(request.others.names, request.accounts.aliases)
             await self.partitions.require_empty()
         return await self._change(lambda *seen: begun(request, *seen))
 

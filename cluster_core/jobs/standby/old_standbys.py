@@ -60,7 +60,7 @@ class OldStandbys:
                 f"all its servers, so that it reaches cluster version {DATABASES}"
             )
 
-    def _require_none(self, evaluation: Evaluation) -> None:
+    def _require_none(self, _name: str, evaluation: Evaluation) -> None:
         current = _pins_in(evaluation.plain(self._meta.key(_CURRENT)))
         for pin in self._pins.newest(evaluation).pins:
             if pin.startswith(STANDBY_PIN_PREFIX) and pin not in current:

@@ -327,7 +327,7 @@ def _ignored_rules(asked: StandbyRequest, accounts: Accounts) -> str:
     if asked.cluster_version >= (needed := accounts.needed_version):
         return ""
     return (
-        "the standby would ignore some of the primary's privileges: "
+        "the standby would ignore some of the primary's privileges or aliases: "
         f"upgrade all its servers, so that it reaches cluster version {needed}"
     )
 

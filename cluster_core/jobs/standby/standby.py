@@ -319,7 +319,7 @@ def _shown(standby_state: StandbyState) -> FollowState:
     return "copying" if is_early else standby_state.state
 
 
-def _require_primary(evaluation: Evaluation) -> None:
+def _require_primary(_name: str, evaluation: Evaluation) -> None:
     """Refuse the creation of a database, also by a restore, unless this cluster takes writes."""
     state = state_in(evaluation).state
     if state not in ("open", "opening", "promoting", "promoted"):

@@ -8,6 +8,7 @@ from typing import Final
 
 from tests.garbage import collect_rarely
 from tests.simulation.mutants import (
+    of_aliases,
     of_backups,
     of_cache,
     of_cached_writes,
@@ -111,6 +112,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_search.MUTANTS,
     *of_moves.MUTANTS,
     *of_databases.MUTANTS,
+    *of_aliases.MUTANTS,
     *of_disaster_recovery.MUTANTS,
     *of_divergence.MUTANTS,
     *of_damage.MUTANTS,

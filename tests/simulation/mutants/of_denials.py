@@ -74,7 +74,9 @@ def seals_the_new_fields_of_roles(patch: pytest.MonkeyPatch) -> None:
     """The hash of every manifest covers the rules, even if there are none."""
     as_sealed = manifests._as_sealed
     patch.setattr(
-        manifests, "_as_sealed", lambda accounts: replace(as_sealed(accounts), roles=accounts.roles)
+        manifests,
+        "_as_sealed",
+        lambda accounts: (as_sealed(accounts)[0], accounts.roles, accounts.limited_keys),
     )
 
 

@@ -196,7 +196,7 @@ async def back_up_for_an_older_release(world: World) -> None:
     site = await Site(world).start()
     await _hire(site)
     fields = json.loads(await _newest_manifest(site))
-    stored_users, roles, keys = fields["accounts"]
+    stored_users, roles, keys = fields["accounts"][:3]
     known = [[user[:6] for user in stored_users], [role[:2] for role in roles], keys]
     seal = sha256(msgspec.json.encode(known)).hexdigest()
     assert (fields["format"], fields["accounts_sha256"]) == (1, seal), "an old seal has changed"

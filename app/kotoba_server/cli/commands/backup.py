@@ -6,6 +6,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -17,7 +18,7 @@ from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.database import addressed, cluster_program, database
-from kotoba_server.connection.single_request import request
+from kotoba_server.connection.single_request import follow_alias, request
 from kotoba_server.importer.progress import Meter, metered
 
 __all__ = ["back_up", "seconds_of", "show_jobs", "stop_job"]
@@ -135,6 +136,8 @@ def show_jobs(url: str, *, as_json: bool, watch: bool) -> None:
     def document() -> _Json:
         return request(url, "GET", _PATH)
 
+    with suppress(CommandFailed):  # a job may outlive its database
+        follow_alias(url)
     show(document, lambda _: _page(document()), as_json=as_json, watch=watch)
 
 

@@ -96,6 +96,7 @@ async def _read(
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            await api.follow_alias()
             exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)
             return await exporter.export(nodes=nodes, edges=edges, car=car)
 

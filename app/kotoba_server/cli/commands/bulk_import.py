@@ -156,7 +156,8 @@ async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
     """Ignore ``--database`` as earlier releases did, if the cluster has none but ``neo4j``."""
     answer = (await api.request("GET", "/v1/databases", accept=(404,))).json()
     if "databases" not in answer or [entry["name"] for entry in answer["databases"]] == ["neo4j"]:
-        if database() != "neo4j":
+        aliases = [name for db in answer.get("databases", ()) for name in db.get("aliases", ())]
+        if database() not in ("neo4j", *aliases):
             meter.note(
                 f"warning: there is no database {database()}; importing into neo4j, the only one. "
                 "For a separate graph, first run: "

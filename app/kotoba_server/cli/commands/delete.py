@@ -11,7 +11,7 @@ from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, ApiResponse, GaveUp
 from kotoba_server.connection.database import database
-from kotoba_server.connection.single_request import request
+from kotoba_server.connection.single_request import follow_alias, request
 from kotoba_server.importer.progress import duration_text, metered
 
 __all__ = ["confirm", "delete_all"]
@@ -29,6 +29,7 @@ _PATIENCE_S: Final = 300.0
 
 def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: bool) -> None:
     """After confirmation, delete all nodes or edges, or those with ``label``."""
+    follow_alias(url)  # a switch must not turn the deletion to another database
     count = _count(url, kind, label)
     which = kind if label is None else f"{kind} with the label {label}"
     which += f" in {database()}" if database() else ""

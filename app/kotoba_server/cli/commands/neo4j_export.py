@@ -108,6 +108,7 @@ async def _read(
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            await api.follow_alias()
             definitions = await read_definitions(api)
             writer.index_keys.watch(definitions.indexes)
             exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from rich.console import Console, RenderableType
@@ -10,8 +11,9 @@ from rich.text import Text
 from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.commands.rebalance import move_text, notice
 from kotoba_server.cli.commands.views import Notice, names, page, show, table
+from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.database import database, program
-from kotoba_server.connection.single_request import request
+from kotoba_server.connection.single_request import follow_alias, request
 
 __all__ = ["lead", "list_partitions", "locate"]
 
@@ -41,6 +43,8 @@ def list_partitions(url: str, *, as_json: bool, watch: bool, whole: bool) -> Non
         is_cut = output.is_terminal and not whole
         return _page(status, partitions, moves, output.height - _OTHER_LINES if is_cut else None)
 
+    with suppress(CommandFailed):  # the view reports it
+        follow_alias(url)
     show(lambda: request(url, "GET", _PATH), view, as_json=as_json, watch=watch)
 
 

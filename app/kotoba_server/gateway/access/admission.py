@@ -111,11 +111,32 @@ class Access:
 
     async def log_in_and_admit(self, caller: Caller) -> None:
         """Like :meth:`admit`, but check a password or a new token if the caller has one."""
+        if caller.names_database and self._database.may_be_alias(caller.database):
+            try:  # a stranger must not cause requests to the meta leader
+                caller.identity = self.authenticator.identify(caller)
+            except PasswordUnchecked:
+                await self.authenticator.log_in(caller)
+            await self.follow_alias(caller)
         try:
             self.admit(caller)
         except PasswordUnchecked:
             await self.authenticator.log_in(caller)
             self.admit(caller)
+
+    async def follow_alias(self, caller: Caller) -> None:
+        """Replace the caller's database by its target, if it is an alias. Authorize it next."""
+        if (target := await self.target_of(caller, caller.database)) != caller.database:
+            caller.alias, caller.database = caller.database, target
+
+    async def target_of(self, caller: Caller, name: str) -> str:
+        """Resolve an alias, but not for a caller whose refusal would then reveal the target."""
+        target = await self._database.resolve_alias(name)
+        principal = self.authenticator.identify(caller, has_begun=True)
+        if caller.impersonated is not None:
+            principal = (
+                self._database.impersonated(principal, caller.impersonated.name) or principal
+            )
+        return target if principal.lists(target) or principal.lists(name) else name
 
     def admit_more(self, caller: Caller) -> None:
         """Admit another statement of a transaction that already holds a read slot."""

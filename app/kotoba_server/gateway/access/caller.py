@@ -33,6 +33,8 @@ class Caller(RequestInfo):
 
     credentials: Credentials | None = None
     database = DATABASE
+    alias: str | None = None
+    """The name that the client gave, once ``database`` has been replaced by its target."""
     names_database = False
     """True if the path of an HTTP request has the database."""
     query_string = b""
@@ -57,6 +59,10 @@ class Caller(RequestInfo):
     def principal(self) -> Principal:
         """The principal whose privileges apply."""
         return self.impersonated or self.identity
+
+    @property
+    def given_database(self) -> str:
+        return self.alias or self.database
 
     def client_info(self) -> ClientInfo:
         """Describe an admitted caller to the database."""

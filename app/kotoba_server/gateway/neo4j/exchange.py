@@ -111,7 +111,7 @@ class Exchange:
     def transaction(self, number: str) -> Iterator[None]:
         """Any error rolls it back."""
         self.executor.check_access()
-        full_id, is_found = transaction_id(self.caller.database, number), False
+        full_id, is_found = transaction_id(self.caller.given_database, number), False
         try:
             with self._handlers.transactions.using(full_id, self.executor) as transaction:
                 if not (is_found := transaction.handle.is_open):
@@ -131,7 +131,7 @@ class Exchange:
         """Run a statement, and append its result to the output."""
         body, begin = self.out.body, len(self.out.body)
         statement = await self.executor.prepare(text, parameters)
-        self._statement_database = statement.program.requirements.use or self.caller.database
+        self._statement_database = statement.requirements.use or self.caller.database
         has_committed = False
         try:
             first = await self._run(statement)

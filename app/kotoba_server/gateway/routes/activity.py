@@ -11,7 +11,12 @@ from cluster_core.common.reports.activity import SYSTEM_DATABASE, database_of_tr
 from cluster_core.errors import NotFound, OutcomeUnknown
 from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedDatabase, handlers_of, no_parameters
+from kotoba_server.gateway.routes.dependencies import (
+    ServedCluster,
+    ServedDatabase,
+    handlers_of,
+    no_parameters,
+)
 from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import activity as schemas
 from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
@@ -45,6 +50,7 @@ async def terminate_transaction(
     id: Annotated[str, Path(examples=["neo4j-transaction-42"])],
     request: Request,
     database: ServedDatabase,
+    cluster: ServedCluster,
 ) -> Response:
     """Rolls back a transaction on any server. A commit that has begun is not interrupted, and
     committed batches stay. Only an `admin` may terminate the transactions of other API keys.
@@ -56,6 +62,8 @@ async def terminate_transaction(
         if reply := await handlers.forwarder.response_of_owner(id, request.scope, request.receive):
             return reply
         client = handlers.transactions.impersonated_client(id, client.principal) or client
+    if caller_of(request.scope).alias is not None:  # it may have been switched since
+        database = cluster
     result = await database.terminate_transaction(id, client=client)
     if result.outcome == "not_found":
         raise NotFound(result.message)

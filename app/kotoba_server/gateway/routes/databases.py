@@ -6,12 +6,14 @@ from typing import Annotated, Any, Final
 
 from fastapi import Body, Depends, Path, Request, Response
 
+from cluster_core.catalog.database_table import folded
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.hlc import rfc3339
 from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.roles import require_seen
+from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedCluster, no_parameters
+from kotoba_server.gateway.routes.dependencies import ServedCluster, handlers_of, no_parameters
 from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import databases as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
@@ -38,7 +40,9 @@ _Name = Annotated[str, Path(examples=["shop"])]
 async def get_databases(request: Request, cluster: ServedCluster) -> Response:
     """Lists those that the caller may access, and all for an administrator."""
     identity = caller_of(request.scope).identity
-    seen = [_document(info) for info in await cluster.databases() if identity.lists(info.name)]
+    seen = [
+        _document(cluster, info) for info in await cluster.databases() if identity.lists(info.name)
+    ]
     return to_fastapi(json_response({"databases": seen}))
 
 
@@ -55,7 +59,7 @@ async def create_database(
 ) -> Response:
     caller_of(http.scope).audited_name = request.name
     created = await cluster.create_database(request.name, request.partition_count)
-    return to_fastapi(json_response(_document(created), status=201))
+    return to_fastapi(json_response(_document(cluster, created), status=201))
 
 
 @router.get(
@@ -65,10 +69,12 @@ async def create_database(
     responses=problems("invalid_request", "not_found", *UNAVAILABLE),
 )
 async def get_database(database: _Name, request: Request, cluster: ServedCluster) -> Response:
-    identity = caller_of(request.scope).identity
-    if not identity.lists(database.lower()):
-        require_seen(identity, database.lower())
-    return to_fastapi(json_response(_document(await cluster.find_database(database))))
+    """An alias gives its target."""
+    caller = caller_of(request.scope)
+    name = await handlers_of(request).access.target_of(caller, folded(database))
+    if not caller.identity.lists(name):
+        require_seen(caller.identity, name)
+    return to_fastapi(json_response(_document(cluster, await cluster.find_database(name))))
 
 
 @router.delete(
@@ -79,14 +85,15 @@ async def get_database(database: _Name, request: Request, cluster: ServedCluster
 )
 async def drop_database(database: _Name, cluster: ServedCluster) -> Response:
     """Deletes all its data, and ends its transactions and subscriptions. `neo4j` always stays."""
-    return to_fastapi(json_response(_document(await cluster.drop_database(database))))
+    return to_fastapi(json_response(_document(cluster, await cluster.drop_database(database))))
 
 
-def _document(info: DatabaseInfo) -> dict[str, Any]:
+def _document(cluster: Database, info: DatabaseInfo) -> dict[str, Any]:
     return {
         "name": info.name,
         "id": info.id,
         "state": info.state,
         "partition_count": info.partitions.count,
         "created_at": rfc3339(info.created_at) if info.created_at else None,
+        "aliases": cluster.aliases_of(info.name),
     }

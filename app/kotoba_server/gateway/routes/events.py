@@ -23,7 +23,6 @@ from fastapi import WebSocket, WebSocketDisconnect
 from starlette.websockets import WebSocketState
 
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
-from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
@@ -36,6 +35,7 @@ from cluster_core.graph.model.events import (
     SlowReader,
 )
 from cluster_core.graph.model.work import record_work
+from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.websockets import close_reason
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.parsing.requests import PARAMETERS_MAX
@@ -110,8 +110,9 @@ async def stream_events(websocket: WebSocket) -> None:
 
 async def _serve(websocket: WebSocket, cluster: Database) -> None:
     database, partition_count = served_by(websocket.scope, cluster), 0
-    if (name := websocket.scope.get("database")) or "partitions" in websocket.query_params:
-        partition_count = (await cluster.find_database(name or DATABASE)).partitions.count
+    if "database" in websocket.scope or "partitions" in websocket.query_params:
+        name = caller_of(websocket.scope).database
+        partition_count = (await cluster.find_database(name)).partitions.count
     try:
         selection = _selection(websocket.query_params.multi_items(), partition_count)
     except InvalidRequest as error:

@@ -49,7 +49,9 @@ async def create_key(
     """
     expires = request.expires_at
     secret = new_key()
-    names = request.databases and sorted({name.lower() for name in request.databases})
+    names = request.databases and sorted(
+        {await database.resolve_alias(name.lower()) for name in request.databases}
+    )
     key = await database.create_key(
         request.name,
         request.role,

@@ -242,7 +242,7 @@ def _results(
 
 async def _response_of_owner(request: Request) -> Response | None:
     caller, forwarder = caller_of(request.scope), handlers_of(request).forwarder
-    transaction = transaction_id(caller.database, request.path_params["id"])
+    transaction = transaction_id(caller.given_database, request.path_params["id"])
     try:
         return await forwarder.response_of_owner(transaction, request.scope, request.receive)
     except OutcomeUnknown as error:

@@ -41,6 +41,7 @@ class Database(ResponseModel):
     state: Literal["online", "restoring", "dropping", "dropped"]
     partition_count: int
     created_at: Annotated[InstantText | None, Field(description="Null for `neo4j`.")]
+    aliases: list[str] = Field(default=[], description="Its other names.")
 
 
 class DatabasesAnswer(ResponseModel):

@@ -62,7 +62,9 @@ async function use(database: string): Promise<void> {
   const names = [pageDatabase, "system"];
   if (
     !names.includes(database) &&
-    !(await pageClient.databases()).some(({ name }) => name === database)
+    !(await pageClient.databases()).some(({ name, aliases = [] }) =>
+      [name, ...aliases].includes(database),
+    )
   )
     throw new Error(`The database ${database} does not exist, or you may not access it.`);
   editorDatabase.value = database;

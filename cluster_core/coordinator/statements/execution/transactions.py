@@ -332,7 +332,7 @@ class OpenTransaction:
         return error
 
     def _require_allowed(self, statement: Statement) -> None:
-        statement.program.requirements.require_transaction_on(self._context.database)
+        statement.requirements.require_transaction_on(self._context.database)
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("a read-only transaction cannot write")
         may_batch = (self.is_implicit or statement.program.is_autonomous) and not self._has_run

@@ -125,7 +125,7 @@ def test_options_and_modes_come_in_any_order(prefix, mode):
         ("DROP DATABASE shop »DUMP DATA", "take a backup"),
         ("CREATE DATABASE shop »TOPOLOGY 1 PRIMARY", "replication factor"),
         ("USE graph.byName»('shop') RETURN 1", "no function"),
-        ("»CREATE OR REPLACE COMPOSITE DATABASE shop", "no aliases or composite"),
+        ("»CREATE OR REPLACE COMPOSITE DATABASE shop", "no composite"),
         ("»STOP DATABASE neo4j", "not altered"),
         ("CREATE OR REPLACE USER ada »IF NOT EXISTS SET PASSWORD 'x'", "cannot have both"),
         ("CREATE USER ada SET STATUS ACTIVE»", "`SET PASSWORD`"),

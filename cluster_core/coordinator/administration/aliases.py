@@ -1,0 +1,90 @@
+"""Commands that create, alter and drop aliases, and the rows of ``SHOW ALIASES``."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cluster_core.catalog.access.denials import denials_in, missing_in
+from cluster_core.catalog.credentials import Alias
+from cluster_core.catalog.database_table import folded
+from cluster_core.coordinator.administration.context import Request, Row
+from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.property_values import stored
+from cluster_core.errors import AlreadyExists, InvalidRequest
+from cluster_core.graph.model.blocks import decode_properties, encode_properties
+
+__all__ = ["alter_alias", "create_alias", "drop_alias", "listed_aliases"]
+
+PROPERTIES_BYTES_MAX: Final = 4_096
+"""They share the size limit of the accounts."""
+
+
+async def create_alias(
+    request: Request, name: str, or_replace: bool, if_not_exists: bool, target: str, properties: Any
+) -> bool:
+    aliases = request.catalog.aliases
+    alias = Alias(folded(name), _target(target), _encoded(properties))
+    (before,) = await aliases.resolve([name], request.deadline)
+    try:
+        is_changed = await aliases.create(alias, request.deadline, or_replace=or_replace)
+    except AlreadyExists:
+        if if_not_exists:
+            return False
+        raise
+    _warn_of_lost_denials(request, before, alias.target)
+    return is_changed
+
+
+async def alter_alias(request: Request, name: str, if_exists: bool, **given: Any) -> bool:
+    aliases, convert = request.catalog.aliases, {"target": _target, "properties": _encoded}
+    changes = {field: convert[field](value) for field, value in given.items()}
+    (before,) = await aliases.resolve([name], request.deadline)
+    is_changed = await aliases.alter(name, changes, request.deadline, if_exists=if_exists)
+    _warn_of_lost_denials(request, before, aliases.target_of(name))
+    return is_changed
+
+
+async def drop_alias(request: Request, name: str, if_exists: bool) -> bool:
+    return await request.catalog.aliases.alter(name, None, request.deadline, if_exists=if_exists)
+
+
+def _target(name: Any) -> str:
+    """No database has 64 characters, so a longer name stays unknown."""
+    return folded(name[:64])
+
+
+def _encoded(properties: Any) -> bytes:
+    if type(properties) is not dict:
+        raise InvalidRequest("PROPERTIES takes a map")
+    values = {key: stored(value) for key, value in properties.items() if value is not None}
+    if len(encoded := encode_properties(values)) > PROPERTIES_BYTES_MAX:
+        raise InvalidRequest(f"PROPERTIES may take at most {PROPERTIES_BYTES_MAX} bytes")
+    return encoded
+
+
+def _warn_of_lost_denials(request: Request, before: str, after: str) -> None:
+    """Warn if a name that stood for the database ``before`` has shed denials."""
+    accounts = request.catalog.credentials.listed_accounts
+    held = (denial.on(after) for denial in denials_in(accounts) if denial.rule.database == before)
+    if roles := sorted({denial.role for denial in missing_in(accounts, held)}):
+        request.notify(
+            "surprise",
+            f"Privileges belong to the target of an alias. These roles have denials on `{before}` "
+            f"that they lack on `{after}`: {', '.join(roles)}.",
+        )
+
+
+async def listed_aliases(request: Request, *name: str | None) -> list[Row]:
+    if None in name:
+        raise type_error("the name of an alias must be a string")
+    accounts = (await request.catalog.credentials.read(request.deadline)).accounts
+    return [
+        {
+            "name": alias.name,
+            "database": alias.target if request.client.principal.lists(alias.target) else None,
+            "location": "local",
+            "properties": decode_properties(alias.properties),
+        }
+        for alias in sorted(accounts.aliases)
+        if not name or alias.name == folded(str(name[0]))
+    ]

@@ -1,0 +1,183 @@
+"""Tests the commands on aliases, and their use and privileges over Bolt and HTTP."""
+
+import httpx
+import pytest
+import pytest_asyncio
+from neo4j.exceptions import ClientError
+from neo4j.time import Date
+
+from tests.app.bolt.test_administration import PASSWORD, add_user, code_of, rows
+from tests.app.bolt.test_databases import connect
+from tests.fuzz.runs import KEY, serving
+
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+
+NAME = "MATCH (n:Own) RETURN n.name"
+SECRET = "MATCH (n:Own) RETURN n.secret"
+SWITCH = "ALTER ALIAS app SET DATABASE TARGET green"
+FIND = {"query": {"kind": "find_nodes"}}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def server():
+    async with serving(keys=True) as served, connect(served, "", KEY) as admin:
+        for name in ("blue", "green"):
+            await rows(admin, f"CREATE DATABASE {name}")
+            await rows(admin, f"CREATE (:Own {{name: '{name}', secret: 1}})", name)
+        yield served
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def admin(server):
+    async with connect(server, "", KEY) as driver:
+        await rows(driver, "CREATE OR REPLACE ALIAS app FOR DATABASE blue")
+        yield driver
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def http(server, admin):
+    async with httpx.AsyncClient(base_url=f"http://{server[1]}", auth=("", KEY)) as client:
+        yield client
+
+
+async def test_an_alias_is_created_altered_listed_and_dropped(admin):
+    async def updates(statement):
+        result = await admin.execute_query(statement, name="Old Shop", target="GREEN")
+        return result.summary.counters.system_updates
+
+    create = "CREATE ALIAS $name IF NOT EXISTS FOR DATABASE blue PROPERTIES {since: date('2020')}"
+    assert [await updates(create), await updates(create)] == [1, 0]
+    assert await updates("ALTER ALIAS $name SET DATABASE TARGET $target") == 1
+    assert await rows(admin, "SHOW ALIAS `OLD shop` FOR DATABASE YIELD *") == [
+        ["old shop", None, "green", "local", None, None, None, {"since": Date(2020, 1, 1)}]
+    ]
+    assert await updates("ALTER ALIAS $name SET DATABASE PROPERTIES {}") == 1
+    shown = await rows(admin, "SHOW DATABASE `old shop` YIELD name, aliases")
+    assert shown == [["green", ["old shop"]]]
+    assert await updates("DROP ALIAS $name FOR DATABASE") == 1
+    for statement in (
+        "DROP ALIAS $name IF EXISTS FOR DATABASE",
+        "ALTER ALIAS $name IF EXISTS SET DATABASE TARGET blue",
+        "CREATE ALIAS green IF NOT EXISTS FOR DATABASE blue",
+        "CREATE DATABASE app IF NOT EXISTS",
+    ):
+        assert await updates(statement) == 0
+    assert await code_of(admin, NAME, "old shop") == "Database.DatabaseNotFound"
+
+
+async def test_a_bad_command_is_refused_and_changes_nothing(admin):
+    for statement, reason in {
+        "CREATE ALIAS app FOR DATABASE green": "alias already exists",
+        "CREATE OR REPLACE ALIAS neo4j FOR DATABASE blue": "Database exists",
+        "CREATE ALIAS other FOR DATABASE app": "cannot be an alias",
+        "CREATE ALIAS other FOR DATABASE system": "cannot be an alias",
+        "CREATE ALIAS `a/b` FOR DATABASE blue": "1 to 63",
+        "CREATE ALIAS system FOR DATABASE blue": "1 to 63",
+        "CREATE ALIAS a FOR DATABASE b AT 'url' USER c PASSWORD 'd'": "no remote aliases",
+        "ALTER ALIAS app SET DATABASE TARGET missing": "Database does not exist",
+        "ALTER ALIAS app SET DATABASE": "`TARGET` or `PROPERTIES`",
+        "ALTER ALIAS app SET DATABASE PROPERTIES {a: {b: 1}}": "cannot hold a map",
+        "ALTER ALIAS app SET DATABASE PROPERTIES {a: range(1, 5000)}": "4096 bytes",
+        "DROP ALIAS blue FOR DATABASE": "alias does not exist",
+        "CREATE OR REPLACE DATABASE app": "alias already exists",
+        "CREATE OR REPLACE DATABASE blue": "has the alias `app`",
+        "DROP DATABASE blue IF EXISTS RESTRICT": "has the alias `app`",
+        "DROP DATABASE app": "has the alias `app`",
+    }.items():
+        with pytest.raises(ClientError, match=reason):
+            await rows(admin, statement)
+    assert await rows(admin, NAME, "app") == [["blue"]]
+
+
+async def test_use_keeps_its_target_for_the_whole_transaction(admin):
+    async with admin.session() as session, await session.begin_transaction() as transaction:
+        for statement in (f"USE app {NAME}", f"USE app CALL () {{ USE app {NAME} AS a }} RETURN a"):
+            result = await transaction.run(statement)
+            assert (await result.value(), (await result.consume()).database) == (["blue"], "blue")
+            await rows(admin, SWITCH)
+    assert await rows(admin, f"USE app {NAME}") == [["green"]]
+
+
+async def test_json_routes_and_limited_keys_take_an_alias(admin, http):
+    shown = (await http.get("/v1/databases/APP")).json()
+    assert (shown["name"], shown["aliases"]) == ("blue", ["app"])
+    limited = {"name": "job", "role": "reader", "databases": ["app"]}
+    key = (await http.post("/v1/keys", json=limited)).json()
+    assert key["databases"] == ["blue"]
+    path, auth = "/v1/databases/app/query", ("", key["key"])
+    assert "blue" in (await http.post(path, json=FIND, auth=auth)).raise_for_status().text
+    await rows(admin, SWITCH)
+    assert "green" in (await http.post(path, json=FIND)).raise_for_status().text
+    refusal = await http.post(path, json=FIND, auth=auth)
+    assert (refusal.status_code, "green" in refusal.text) == (403, False)
+
+
+async def test_the_denials_of_the_target_hold_through_an_alias(server, admin, http):
+    await add_user(admin, "ada", "ACCESS ON DATABASE *", "MATCH {*} ON GRAPH *")
+    await rows(admin, "DENY READ {secret} ON GRAPH app TO ada")
+    await rows(admin, "ALTER USER ada SET HOME DATABASE app")
+    http.auth, body = ("ada", PASSWORD), {"statement": SECRET}
+    async with connect(server, "ada") as ada:
+        for use, database in (("", "app"), ("", None), ("", "blue"), ("USE app ", "green")):
+            assert await rows(ada, use + SECRET, database) == [[None]]
+        assert (await http.post("/v1/databases/app/cypher", json=body)).json()["rows"] == [[None]]
+        answer = (await http.post("/db/app/query/v2", json=body)).json()
+        assert answer["data"]["values"] == [[None]]
+        assert (await http.post("/v1/databases/app/query", json=FIND)).status_code == 403
+        for statement in (SWITCH, "SHOW ALIASES FOR DATABASES"):
+            assert await code_of(ada, statement) == "Security.Forbidden"
+        statuses = (await admin.execute_query(SWITCH)).summary.gql_status_objects
+        assert any("lack on `green`: ada" in status.status_description for status in statuses)
+        assert await rows(ada, SECRET) == [[1]]
+
+
+@pytest.mark.parametrize(("use", "database"), [("", "app"), ("USE app ", "neo4j")])
+async def test_a_denial_that_arrives_with_the_switch_holds(
+    server, admin, monkeypatch, use, database
+):
+    """As on a server whose catalog lags, both arrive after the request was authenticated."""
+    user, resolve = f"in_{database}", server[0].resolve_alias
+    await add_user(admin, user, "ACCESS ON DATABASE *", "MATCH {*} ON GRAPH *")
+
+    async def catch_up(name):
+        await rows(admin, f"DENY READ {{secret}} ON GRAPH green TO {user}")
+        await rows(admin, SWITCH)
+        return await resolve(name)
+
+    monkeypatch.setattr(server[0], "resolve_alias", catch_up)
+    async with (
+        connect(server, user, scheme="bolt") as driver,
+        driver.session(database=database) as session,
+    ):
+        assert await (await session.run(use + SECRET)).value() == [None]
+
+
+async def test_the_privileges_on_a_home_follow_its_alias(server, admin):
+    await add_user(admin, "bob", "ALL ON HOME GRAPH")
+    await rows(admin, "ALTER USER bob SET HOME DATABASE app")
+    async with connect(server, "bob") as bob, bob.session() as session:
+        transaction = await session.begin_transaction()
+        assert await (await transaction.run(NAME)).value() == ["blue"]
+        await rows(admin, SWITCH)
+        with pytest.raises(ClientError, match="revoked"):
+            await transaction.commit()
+        assert await (await session.run(NAME)).value() == ["green"]
+        assert await rows(bob, "SHOW HOME DATABASE YIELD name") == [["green"]]
+        assert await code_of(bob, NAME, "blue") == "Security.Forbidden"
+
+
+async def test_each_command_needs_its_own_privilege(server, admin, http):
+    actions = ("CREATE ALIAS", "ALTER ALIAS", "SHOW ALIAS", "DROP DATABASE")
+    await add_user(admin, "eve", "ACCESS ON DATABASE *", *(f"{name} ON DBMS" for name in actions))
+    await rows(admin, "DENY ACCESS ON DATABASE green TO eve")
+    async with connect(server, "eve") as eve:
+        await rows(eve, SWITCH)
+        assert await rows(eve, "SHOW ALIAS app FOR DATABASE YIELD database") == [["green"]]
+        for statement in (
+            "USE app RETURN 1",
+            "DROP ALIAS app FOR DATABASE",
+            "CREATE OR REPLACE ALIAS app FOR DATABASE blue",
+            "DROP DATABASE green CASCADE ALIASES",
+        ):
+            assert await code_of(eve, statement) == "Security.Forbidden"
+    assert (await http.get("/v1/databases/app/status", auth=("eve", PASSWORD))).status_code == 403

@@ -1,0 +1,91 @@
+"""Schedules that switch the alias ``app``. Their mutants are in ``of_aliases.py``."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from cluster_core.common.types import META_GROUP
+from cluster_core.errors import KotobaError
+from tests.simulation.checks.invariants.alias_order import AliasOrder
+from tests.simulation.clients.tenants import UNSURE
+from tests.simulation.harness.chaos import Chaos
+from tests.simulation.harness.world import SimNode, World
+from tests.simulation.schedules.databases import create
+from tests.simulation.schedules.steps import leading, settle, silence
+
+
+async def _run(node: SimNode, statement: str) -> None:
+    await node.ask(lambda cluster: cluster.execute_cypher(statement))
+
+
+async def _switch(node: SimNode, target: str) -> str:
+    await _run(node, f"CREATE OR REPLACE ALIAS app FOR DATABASE {target}")
+    return target
+
+
+async def _look_up(node: SimNode) -> str:
+    return await node.ask(lambda cluster: cluster.resolve_alias("app"))
+
+
+async def _leader_with(world: World, *databases: str) -> SimNode:
+    await settle(world, 1)
+    for name in databases:
+        await create(world.nodes[0], name)
+    return leading(world, META_GROUP)[0]
+
+
+async def switch_beside_a_lagging_server(world: World) -> None:
+    """The server misses the creation of the alias, and then its switch."""
+    leader, order = await _leader_with(world, "blue", "green"), AliasOrder()
+    late = next(node for node in world.nodes if node is not leader)
+    silenced = silence(world, towards=late)
+    for target in ("blue", "green"):
+        silenced.add(META_GROUP)
+        await order.check(_switch(leader, target))
+        assert late.cluster.node.aliases.target_of("app") != target
+        world.loop.call_later(0.2, silenced.clear)
+        await order.check(_look_up(late))
+
+
+async def switch_under_faults(world: World) -> None:
+    targets, order = [f"db{number}" for number in range(8)], AliasOrder()
+    await _leader_with(world, *targets)
+    chaos, until = Chaos(world, turnover=False), world.loop.time() + 16
+
+    async def keep_looking(node: SimNode) -> None:
+        while world.loop.time() < until:
+            with suppress(*UNSURE):
+                await order.check(_look_up(node))
+            await asyncio.sleep(0.05)
+
+    async def keep_switching() -> None:
+        for target in targets:
+            with suppress(*UNSURE):
+                await order.check(_switch(world.random.choice(world.nodes), target))
+            await asyncio.sleep(2)
+
+    await asyncio.gather(chaos.run(until), keep_switching(), *map(keep_looking, world.nodes))
+    await chaos.end()
+    assert len(order.seen) > 2
+
+
+async def race_with_database_commands(world: World) -> None:
+    """Of two conflicting commands exactly one succeeds, also if the first is only proposed."""
+    leader = await _leader_with(world)
+
+    async def succeeds(statement: str, delay_s: float) -> bool:
+        await asyncio.sleep(delay_s)
+        with suppress(KotobaError):
+            await _run(leader, statement)
+            return True
+        return False
+
+    for number, delay_s in enumerate((0, 0.001, 0.003, 0.01, 0.03)):
+        await create(leader, f"old{number}")
+        for alias, other in (
+            (f"app{number} FOR DATABASE old{number}", f"DROP DATABASE old{number}"),
+            (f"new{number} FOR DATABASE neo4j", f"CREATE DATABASE new{number}"),
+        ):
+            racing = succeeds(f"CREATE ALIAS {alias}", 0), succeeds(other, delay_s)
+            assert sum(await asyncio.gather(*racing)) == 1, f"an alias conflicts with {other}"
