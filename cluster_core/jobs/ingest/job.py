@@ -33,6 +33,7 @@ from cluster_core.replication.evaluation import Evaluation
 
 __all__ = [
     "JOB",
+    "Copy",
     "IngestJob",
     "OtherDatabases",
     "Tally",
@@ -125,6 +126,17 @@ class OtherDatabases(msgspec.Struct, array_like=True, frozen=True):
             created=self.created[:at] + self.created[at + 1 :],
             running=tuple(database for database in self.running if database != dropped),
         )
+
+
+class Copy(msgspec.Struct, array_like=True, frozen=True):
+    """The progress of a snapshot copy (``jobs/standby/snapshot_copy.py``)."""
+
+    cursors: tuple[bytes | None, ...] = ()
+    """For each partition of the source, the next cursor, or None when done. Empty until the
+    timestamp is chosen.
+    """
+    rows: int = 0
+    total: Digest = bytes(32)
 
 
 class IngestJob(msgspec.Struct, array_like=True, frozen=True):

@@ -140,6 +140,7 @@ class SegmentLoader:
     def __init__(
         self, ingest: IngestPartitions, rpc: Rpc, targets: Targets, config: ClusterConfig
     ) -> None:
+        self.partition_count: Final = ingest.partitions.count
         self._ingest = ingest
         self._rpc = rpc
         self._targets = targets

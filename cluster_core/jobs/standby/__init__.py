@@ -9,5 +9,6 @@ A standby copies the primary once, then pulls its changes in time *windows*.
 - ``restart_fence.py``: a restarted primary holds writes until it has heard from its standbys.
 - ``windows.py``, ``partitions.py``: convert segments to keys and write them to partitions.
 - ``initial_copy.py``, ``puller.py``, ``driver.py``, ``retries.py``: the meta leader's steps.
+- ``snapshot_copy.py``: one round of the initial copy.
 - ``standby.py``: composition and operator requests.
 """

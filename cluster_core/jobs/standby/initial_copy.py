@@ -15,22 +15,19 @@ from msgspec.structs import replace
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.errors import BackupDamaged, Conflict, Unavailable
-from cluster_core.jobs.archive.rows import sum_of
-from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.job import (
     JOB,
+    Copy,
     IngestJob,
     decode_job,
     encode_job,
     newest_job,
-    sum_bytes,
 )
-from cluster_core.jobs.ingest.partitions import all_of
 from cluster_core.jobs.ingest.planning import begun
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.standby.protocol import PrimaryLink
-from cluster_core.jobs.standby.repartitioning import repartitioned
-from cluster_core.jobs.standby.state import Copy, StandbyState, StandbyStateTable
+from cluster_core.jobs.standby.snapshot_copy import copy_round
+from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["InitialCopy", "begin_copy"]
@@ -103,26 +100,20 @@ class InitialCopy:
             await self._note(standby_state, standby_state.copy, job, checked)
 
     async def _copy_some(self, standby_state: StandbyState, job: IngestJob) -> Copy:
-        cursors = list(standby_state.copy.cursors)
-        places = [place for place in enumerate(cursors) if place[1] is not None][:AT_ONCE]
         is_further, self._tried = standby_state.copy != self._tried, standby_state.copy
 
-        async def copy(partition: int, cursor: bytes | None) -> tuple[int, int]:
-            place, renews = (partition, cursor or b""), is_further and self._link.is_renewal_due()
+        async def read(partition: int, cursor: bytes) -> tuple[bytes, bytes | None]:
+            place, renews = (partition, cursor), is_further and self._link.is_renewal_due()
             answer = await self._link.ask(
                 standby_state, "copy", upto=job.as_of, place=place, renews=renews
             )
             if len(answer.pages) != 1:
                 raise BackupDamaged("the primary did not send the requested page")
-            page = repartitioned(decode_page(answer.pages[0]), len(cursors), self._count)
-            await self._pages.load(page, job.turn, job.as_of, keeps_keys=True, lingers=False)
-            cursors[partition] = answer.place and answer.place[1]
-            return len(page.rows), sum_of(page.rows)
+            return answer.pages[0], answer.place and answer.place[1]
 
-        copied = await all_of(copy(*place) for place in places)
-        total = int.from_bytes(standby_state.copy.total, "big") + sum(one for _, one in copied)
-        rows = standby_state.copy.rows + sum(rows for rows, _ in copied)
-        return Copy(tuple(cursors), rows, sum_bytes(total))
+        return await copy_round(
+            job, standby_state.copy, read, self._pages, segments=AT_ONCE, lingers=False
+        )
 
     async def _note(
         self, standby_state: StandbyState, copy: Copy, seen: IngestJob, job: IngestJob
@@ -130,7 +121,7 @@ class InitialCopy:
         def noted(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
-            if evaluation.plain(evaluation.state_key(JOB)) != encode_job(seen):
+            if newest_job(evaluation) != seen:
                 raise Conflict("the initial copy has changed meanwhile")
             draft.put(evaluation.state_key(JOB), encode_job(job))
             return replace(standby_state, copy=copy, problem="")

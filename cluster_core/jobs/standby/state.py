@@ -24,25 +24,15 @@ import msgspec
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.reports.status import FollowState
-from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.types import Timestamp
 from cluster_core.errors import Conflict, KotobaError
+from cluster_core.jobs.ingest.job import Copy
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
 
-__all__ = ["Change", "Copy", "StandbyState", "StandbyStateTable", "state_in", "write_state"]
+__all__ = ["Change", "StandbyState", "StandbyStateTable", "state_in", "write_state"]
 
 _STANDBY_STATE: Final = b"tie"
-
-
-class Copy(msgspec.Struct, array_like=True, frozen=True):
-    """The progress of the initial copy."""
-
-    cursors: tuple[bytes | None, ...] = ()
-    """For each partition of the primary, the next cursor, or None when done. Empty until the
-    timestamp is chosen.
-    """
-    rows: int = 0
-    total: Digest = bytes(32)
 
 
 class StandbyState(msgspec.Struct, array_like=True, frozen=True):
