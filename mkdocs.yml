@@ -61,6 +61,7 @@ nav:
       - operate/older-releases.md
       - operate/backup.md
       - operate/restore.md
+      - operate/clones.md
       - operate/disaster-recovery.md
       - operate/damage.md
       - operate/standby.md

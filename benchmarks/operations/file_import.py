@@ -1,4 +1,4 @@
-"""Import benchmark: a bulk load, an online import, and a restore of the same graph.
+"""Import benchmark: a bulk load, an online import, a restore and a clone of the same graph.
 
     python -m benchmarks file-import --vertices 200000 --edges 1000000
 
@@ -6,6 +6,8 @@ CPU time covers the command and all servers, from the first row until the cluste
 what two cores could do, even on a busy machine. The speed of a virtual core varies with its
 neighbours' load, so each figure is printed with the time that one step of a short Python loop took
 during the run. With ``--baseline``, two installations take turns.
+
+The goal for a clone is at most the CPU time of a backup and a restore together.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 import sys
 import tempfile
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Annotated, NamedTuple
@@ -32,6 +34,7 @@ class _Plan(NamedTuple):
     bulk: bool
     restore: bool
     online: bool
+    clone: bool
 
 
 def _run_round(plan: _Plan, bin_folder: Path) -> Iterator[tuple[str, Cost]]:
@@ -57,6 +60,9 @@ def _run_round(plan: _Plan, bin_folder: Path) -> Iterator[tuple[str, Cost]]:
                 yield method, measure(cluster, *arguments, client=client)
                 if plan.restore and method == "bulk load":
                     yield "backup", measure(cluster, "backup", backups, client=client)
+                if plan.clone and method == "bulk load":
+                    clone = ("databases", "clone", "neo4j", "copy")
+                    yield "clone", measure(cluster, *clone, client=client)
 
 
 def comparison(current: Sequence[Cost], baseline: Sequence[Cost]) -> str:
@@ -70,6 +76,15 @@ def comparison(current: Sequence[Cost], baseline: Sequence[Cost]) -> str:
     )
 
 
+def clone_comparison(costs: Mapping[str, Sequence[Cost]]) -> str:
+    """Format the median ratio of a clone's CPU time to that of a backup and a restore."""
+    rounds = zip(costs["clone"], costs["backup"], costs["restore"], strict=True)
+    ratio = median(
+        clone.cpu_s / (backup.cpu_s + restore.cpu_s) for clone, backup, restore in rounds
+    )
+    return f"a clone takes {ratio:.2f} times the CPU of a backup and a restore (goal: at most 1)"
+
+
 def main(
     *,
     vertices: Annotated[int, typer.Option(min=1)] = 200_000,
@@ -77,7 +92,7 @@ def main(
     nodes: Annotated[int, typer.Option(min=1)] = 3,
     partitions: Annotated[int, typer.Option(min=1)] = 12,
     bulk: Annotated[bool, typer.Option(help="Import with --bulk.")] = True,
-    restore: Annotated[bool, typer.Option(help="Back up the bulk load, and restore it.")] = True,
+    restore: Annotated[bool, typer.Option(help="Back up, restore and clone the bulk load.")] = True,
     online: Annotated[bool, typer.Option(help="Import without --bulk.")] = True,
     rounds: Annotated[int, typer.Option(min=1)] = 1,
     baseline: Annotated[
@@ -93,12 +108,15 @@ def main(
     costs = {name: defaultdict[str, list[Cost]](list) for name in installations}
     with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as folder:
         files = write_files(Path(folder), vertices, edges)
-        plan = _Plan(files, nodes, partitions, bulk, restore, online)
         for number in range(rounds):
             for name in sorted(installations, reverse=bool(number % 2)):
+                clone = restore and name == "current"  # a baseline may have no clones
+                plan = _Plan(files, nodes, partitions, bulk, restore, online, clone)
                 for method, cost in _run_round(plan, installations[name]):
                     costs[name][method].append(cost)
                     print(f"{name:9}{method:10} {cost.told(vertices + edges)}", flush=True)
+    if bulk and restore:
+        print(clone_comparison(costs["current"]))
     if baseline is not None:
-        for method, current in costs["current"].items():
-            print(f"{method}: {comparison(current, costs['baseline'][method])}")
+        for method, earlier in costs["baseline"].items():
+            print(f"{method}: {comparison(costs['current'][method], earlier)}")

@@ -1,13 +1,15 @@
-"""Database API: creates, lists and drops databases, and gives access to each."""
+"""Database API: creates, clones, lists and drops databases, and gives access to each."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.catalog.databases import DatabaseInfo, not_found
+from cluster_core.catalog.databases import PARTITIONS_MAX, DatabaseInfo, not_found
 from cluster_core.common.reports.activity import database_of_transaction
+from cluster_core.common.reports.status import RestoreStatus
+from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
-from cluster_core.facade.base import FacadeBase
+from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.facade.data import DataApi
 from cluster_core.facade.indexes import IndexApi
 from cluster_core.facade.partitions import PartitionApi
@@ -90,6 +92,25 @@ class DatabaseApi(FacadeBase):
         """
         deadline = self._deadline(timeout_ms)
         return await self.node.database_catalog.create(name, partition_count, deadline)
+
+    async def clone_database(
+        self,
+        source: str,
+        name: str,
+        *,
+        as_of: Timestamp | None = None,
+        partition_count: int | None = None,
+    ) -> RestoreStatus:
+        """Create ``name`` as a copy of ``source``, by default as of now and partitioned alike.
+
+        Returns once the request is committed. The clone is then the restore of ``database(name)``,
+        which reports its progress and can give it up. Raises NotFound, AlreadyExists,
+        HistoryCollected, HistoryLost and InvalidRequest.
+        """
+        if partition_count is not None and not 1 <= partition_count <= PARTITIONS_MAX:
+            raise invalid_argument("partition_count", f"must be 1 to {PARTITIONS_MAX}")
+        source, deadline = await self.resolve_alias(source), self._deadline(None)
+        return await self.node.clones.begin(source, name, as_of, partition_count, deadline)
 
     async def drop_database(self, name: str, *, timeout_ms: int | None = None) -> DatabaseInfo:
         """Delete a database with all its data, and end its transactions. Raises NotFound."""

@@ -1,1 +1,1 @@
-"""Background jobs: backup, restore and bulk load, standby clusters, rebalancing and recovery."""
+"""Background jobs: backup, restore, bulk load, clones, standbys, rebalancing and recovery."""

@@ -56,6 +56,7 @@ from cluster_core.errors import (
 )
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.clones import Clones
 from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.planning import RestorePlanner
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
@@ -180,6 +181,7 @@ class Subsystems(ABC):
         self._wire_failure_detection()
         self._wire_rebalancing(meta, storage_was_full=storage_was_full)
         self._wire_backups(meta)
+        self._wire_clones(meta)
         self._wire_cleanup()
         self._wire_standby(meta, other_cluster)
         self.refusals = refusals(self.rpc)
@@ -478,7 +480,13 @@ class Subsystems(ABC):
             self.wall,
             self.config,
         )
-        self.new_databases = NewDatabases(meta, self.database_catalog, planner, self.targets)
+        self.new_databases = NewDatabases(
+            meta,
+            self.database_catalog,
+            planner,
+            self.targets,
+            lambda job, loader: self.clones.copy(job, loader),  # noqa: PLW0108
+        )
 
     def _wire_backups(self, meta: MetaGroup) -> None:
         self.backups = Backups(
@@ -496,6 +504,18 @@ class Subsystems(ABC):
             compatibility_level=self.compatibility.level,
             is_full=lambda: "full" in self.storage.states().values(),
             publish=self.events.publish_detail,
+        )
+
+    def _wire_clones(self, meta: MetaGroup) -> None:
+        self.clones: Clones = Clones(
+            meta,
+            self.database_catalog,
+            self.backups,
+            self.new_databases.planner,
+            self.clock,
+            cluster_id=self.initial_cluster.cluster_id,
+            cluster_version=self.router.cluster_version,
+            credentials=self.credentials.read,
         )
 
     def _wire_cleanup(self) -> None:

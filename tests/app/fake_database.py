@@ -648,6 +648,9 @@ class FakeDatabase:
         info = DatabaseInfo(len(self.catalog), name, "online", Partitions(64, partition_count), 1)
         return self.catalog.setdefault(name, info)
 
+    async def clone_database(self, source: str, name: str, **how: Any) -> RestoreStatus:
+        return self._restore(("clone_database", source, name), **how)
+
     async def drop_database(self, name: str) -> DatabaseInfo:
         return self.catalog.pop((await self.find_database(name)).name)
 

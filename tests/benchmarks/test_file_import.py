@@ -15,5 +15,6 @@ def test_rate_and_cpu_time_are_relative_to_the_baseline():
 @pytest.mark.process
 def test_each_method_is_measured(capsys):
     main(vertices=20, edges=50, nodes=1, partitions=2)
-    methods = [line.split()[1] for line in capsys.readouterr().out.splitlines()]
-    assert methods == ["bulk", "backup", "restore", "import"]
+    *lines, goal = capsys.readouterr().out.splitlines()
+    assert "times the CPU of a backup and a restore" in goal
+    assert [line.split()[1] for line in lines] == ["bulk", "backup", "clone", "restore", "import"]

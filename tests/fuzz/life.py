@@ -151,6 +151,8 @@ async def be_restored_and_followed(world: World) -> World:
 async def _abandon_a_clone(cluster: KotobaCluster, *, target: str) -> None:
     await cluster.database("clone").restore(target, source_database="neo4j")
     await cluster.database("clone").give_up_restore()
+    await cluster.clone_database("neo4j", "copy")
+    await cluster.database("copy").give_up_restore()
 
 
 async def _create_and_drop_a_database(cluster: KotobaCluster) -> None:

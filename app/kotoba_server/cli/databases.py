@@ -16,7 +16,7 @@ databases_app = typer.Typer()
 
 @databases_app.callback(invoke_without_command=True)
 def _databases(context: typer.Context) -> None:
-    """List, create and drop databases.
+    """List, create, clone and drop databases.
 
     \b
       kotoba databases
@@ -47,7 +47,7 @@ def _databases_create(
     partition_count: Annotated[
         int | None,
         typer.Option(
-            "--partitions", help="Changing it later takes a restore. Default: 1.", metavar="N"
+            "--partitions", help="Changing it later takes a clone. Default: 1.", metavar="N"
         ),
     ] = None,
 ) -> None:
@@ -60,6 +60,39 @@ def _databases_create(
     from kotoba_server.cli.commands.databases import create
 
     create(context.obj, name, partition_count)
+
+
+@databases_app.command("clone")
+def _databases_clone(
+    context: typer.Context,
+    source: Annotated[
+        str,
+        typer.Argument(help="The database to copy.", metavar="SOURCE", autocompletion=databases),
+    ],
+    name: Annotated[str, typer.Argument(help="The new database.", metavar="NAME")],
+    *,
+    as_of: Annotated[
+        str | None, typer.Option(help="A timestamp or RFC 3339. Default: now.", metavar="TIME")
+    ] = None,
+    partitions: Annotated[
+        int | None,
+        typer.Option(help="Default: as many as the source.", metavar="N", min=1, max=1024),
+    ] = None,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+) -> None:
+    """Copy a snapshot of a running database into a new one.
+
+    \b
+      kotoba databases clone shop rehearsal
+      kotoba databases clone shop earlier --as-of 2030-01-31T11:59:00Z
+      kotoba --database rehearsal restore --give-up
+
+    Later writes to SOURCE are not copied. The cluster does the work as a restore of NAME, and
+    continues if this command or any server stops. See docs/operate/clones.md.
+    """
+    from kotoba_server.cli.commands.databases import clone
+
+    clone(context.obj, source, name, as_of, partitions, as_json=as_json)
 
 
 @databases_app.command("drop")

@@ -37,7 +37,7 @@ __all__ = [
 _RESOURCES: Final = frozenset(
     (
         *("operations", "transactions", "query", "cypher", "search", "indexes", "events"),
-        *("nodes", "edges", "blocks", "restore", "loads", "archive"),
+        *("nodes", "edges", "blocks", "restore", "clone", "loads", "archive"),
         *("status", "health", "issues", "partitions", "distribution"),
     )
 )

@@ -702,9 +702,10 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     began_at: str
     done: int
     count: int
-    """The total number of segments while loading, then of partitions."""
+    """The total number of segments while loading, then of partitions. A clone counts its source's
+    partitions while loading."""
     rows: int
-    """Rows loaded from a backup."""
+    """Rows loaded from a backup, or from a clone's source."""
     nodes: int
     """Nodes counted by the verification, which also counts ``edges``."""
     edges: int
@@ -714,7 +715,8 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     problem: str | None
     """The problem that blocks or blocked it."""
     source_database: str | None = None
-    """In the restore of one database: its name in the backups."""
+    """In the restore of one database: its name in the backups. For a clone, which has no
+    ``target``: its source."""
     other_databases: list[str] | None = None
     """In the restore of a cluster: the databases besides ``neo4j``. They are loaded first, and the
     counts of rows, nodes and edges include those that are done."""

@@ -615,6 +615,20 @@ export class Client {
   }
 
   /**
+   * Creates `name` as a copy of `source`, by default as of now. Throws `AlreadyExists`. Resolves once
+   * the clone is accepted. It serves requests when {@link restoring}, on a client of `name`, reports
+   * `done`.
+   */
+  async cloneDatabase(
+    source: string,
+    name: string,
+    { asOf, partitionCount }: { readonly asOf?: string; readonly partitionCount?: number } = {},
+  ): Promise<Restore> {
+    const body = { name, as_of: asOf, partition_count: partitionCount };
+    return (await this.request("POST", `${databasePath(source)}/clone`, { body })) as Restore;
+  }
+
+  /**
    * Deletes a database with all its data and history. Throws `NotFound`. The request is not repeated
    * once it may have been executed, because the name may by then belong to a new database.
    */

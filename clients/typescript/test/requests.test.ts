@@ -136,6 +136,7 @@ test("calls on the graph name the database, and those on the cluster do not", as
   await client.backupJobs();
   await client.createDatabase("crm", { partitionCount: 4 });
   await client.dropDatabase("crm");
+  await client.cloneDatabase("stock", "copy", { asOf: "1", partitionCount: 2 });
   assert.deepEqual(
     asked.map(({ path }) => path.replace("/v1/", "")),
     [
@@ -144,9 +145,11 @@ test("calls on the graph name the database, and those on the cluster do not", as
       "backups",
       "databases",
       "databases/crm",
+      "databases/stock/clone",
     ],
   );
   assert.equal(asked[3]?.body, '{"name":"crm","partition_count":4}');
+  assert.equal(asked[5]?.body, '{"name":"copy","as_of":"1","partition_count":2}');
 });
 
 test("the name of a database is never a path", async () => {

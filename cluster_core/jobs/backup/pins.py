@@ -14,8 +14,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import Annotated, Final
 
 import msgspec
@@ -66,6 +66,8 @@ PINS_MAX: Final = 64
 """The limit excludes pins of backups. The table is a single value and appears in every status."""
 
 LEASE_S_MAX: Final = 366 * 86_400
+
+TEMPORARY_LEASE_MS: Final = 30_000
 
 PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
 
@@ -128,6 +130,8 @@ class Pins:
         self._cluster = cluster_id
         self._databases = databases
         self._is_full = is_full
+        self.release_rules: Final[list[Callable[[str, Evaluation], bool]]] = []
+        """Each is true for the name of a pin whose owner needs it no more, which then ends."""
         self._lowest = Pinned()
         """The applied lowest pin, as of the last :meth:`look`."""
         self._outdated = Selection(router.host.watch(), self._needs_look)
@@ -240,6 +244,18 @@ class Pins:
             journal.keep(draft, evaluation, min(needed, default=None))
         return table
 
+    @asynccontextmanager
+    async def temporary(self, timestamp: Timestamp | None) -> AsyncIterator[PinTable]:
+        """Pin ``timestamp``, or at the latest now, for a short block. Yields the table to hold."""
+        now = self._clock.now()
+        request = _PinRequest(f"temporary-{now}", min(timestamp or now, now), TEMPORARY_LEASE_MS)
+        table = await self._meta.ask(_PUT, request, self._deadline())
+        try:
+            yield table
+        finally:
+            with suppress(KotobaError):  # its lease ends it
+                await self.remove(request.name, self._deadline())
+
     async def _serve_put(self, peer: NodeId, wish: _PinRequest) -> PinTable:
         replica, evaluation = self._meta.leading()
         try:
@@ -277,9 +293,11 @@ class Pins:
             if is_over or (one.timestamp < now - retention and self._is_full()):
                 why = "it was not renewed" if is_over else "a disk is full"
                 log.warning("the pin %s ends: %s", name, why)
-                draft = self._meta.draft(replica)
-                self.write(draft, evaluation, name, None)
-                ignore_outcome(replica.propose(draft, self._deadline()))
+            elif not any(is_released(name, evaluation) for is_released in self.release_rules):
+                continue
+            draft = self._meta.draft(replica)
+            self.write(draft, evaluation, name, None)
+            ignore_outcome(replica.propose(draft, self._deadline()))
 
     # In the partitions.
 

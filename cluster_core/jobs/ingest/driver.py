@@ -32,6 +32,8 @@ from cluster_core.errors import (
     AlreadyExists,
     BackupDamaged,
     Conflict,
+    HistoryCollected,
+    HistoryLost,
     KotobaError,
     NoLeader,
     OutcomeUnknown,
@@ -73,6 +75,9 @@ RETRY_S: Final = 2.0
 
 PASSING_S: Final = 10.0
 """A transient error is reported once it has recurred for this long."""
+
+FAILURE_SHOWN_S: Final = 5.0
+"""A failed clone is dropped after this time, in which clients that poll it learn the cause."""
 
 WORKS_PER_NODE: Final = 6
 """Concurrent partitions per server, so that each has work while others wait for disks, wherever the
@@ -179,6 +184,8 @@ class IngestDriver:
                 await self._await_indexes(job)
             case "loading" | "damaged" if job.target:
                 await self._load(job)
+            case "loading" if job.clone:
+                await self._copy(job)
             case "checking":
                 await self._check(job)
             case "waiting" if self._clock.now() > job.opens_at:
@@ -189,6 +196,8 @@ class IngestDriver:
                 await self._new.publish([self._meta.database] if is_own else job.others.created)
                 await self._decide(job, self._finish)
             case "emptying" if job.owns_database:
+                if job.clone and job.problem:
+                    await asyncio.sleep(FAILURE_SHOWN_S)
                 await self._new.discard([self._meta.database])
             case "emptying":
                 await self._new.discard(job.others.created)
@@ -213,6 +222,9 @@ class IngestDriver:
     async def _note(self, job: IngestJob, then: IngestJob) -> IngestJob:
         return await self._decide(job, lambda *_: then)
 
+    async def _fail(self, job: IngestJob, problem: str) -> None:
+        await self._decide(job, lambda *seen: replace(give_up(*seen), problem=problem))
+
     # The steps.
 
     async def _prepare(self, job: IngestJob, mode: Mode) -> None:
@@ -222,8 +234,7 @@ class IngestDriver:
         try:
             await self._partitions.enter(mode)
         except AlreadyExists as error:
-            why = error.detail
-            await self._decide(job, lambda *seen: replace(give_up(*seen), problem=why))
+            await self._fail(job, error.detail)
         else:
             await self._decide(job, _declare)
 
@@ -266,6 +277,14 @@ class IngestDriver:
                 raise
             log.warning("the restore skips a damaged page: %s", error)
             return Tally(passed_over=1)
+
+    async def _copy(self, job: IngestJob) -> None:
+        """Advance a clone. Unlike a backup's files, its source cannot be put back."""
+        try:
+            await self._note(job, await self._new.copy_clone(job, self._pages))
+        except (BackupDamaged, HistoryCollected, HistoryLost) as error:
+            log.warning("the clone %s is given up: %s", self._name, error)
+            await self._fail(job, error.detail)
 
     async def _check(self, job: IngestJob) -> None:
         job = await self._work_off(

@@ -33,6 +33,7 @@ from cluster_core.replication.evaluation import Evaluation
 
 __all__ = [
     "JOB",
+    "CloneSource",
     "Copy",
     "IngestJob",
     "OtherDatabases",
@@ -139,8 +140,15 @@ class Copy(msgspec.Struct, array_like=True, frozen=True):
     total: Digest = bytes(32)
 
 
+class CloneSource(msgspec.Struct, array_like=True, frozen=True):
+    """The live database that a clone reads (``jobs/clones.py``)."""
+
+    database: DatabaseId
+    copy: Copy
+
+
 class IngestJob(msgspec.Struct, array_like=True, frozen=True):
-    """The replicated state of a restore, a bulk load or the initial copy of a standby."""
+    """The replicated state of a restore, a bulk load, a clone or a standby's initial copy."""
 
     as_of: Timestamp
     """The timestamp of the graph. For a bulk load, it is the start time."""
@@ -198,6 +206,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     notes: tuple[RestoreNote, ...] = ()
     denials: tuple[Denial, ...] = ()
     """The denials to add when the database opens, besides those in ``accounts``."""
+    clone: CloneSource | None = None
+    """For a clone. ``archived`` is the name of its source."""
 
     @property
     def is_over(self) -> bool:
@@ -244,8 +254,16 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
         )
 
 
-encode_job: Final = msgspec.msgpack.Encoder().encode
 decode_job: Final = msgspec.msgpack.Decoder(IngestJob).decode
+
+
+def encode_job(job: IngestJob) -> bytes:
+    """Encode a job, and an initial copy exactly as 0.7.0 does, since that compares the bytes."""
+    if not job.source:
+        return msgspec.msgpack.encode(job)
+    fields = msgspec.structs.asdict(job) | {"accounts": ((), (), ())}  # it never has any
+    del fields["clone"]
+    return msgspec.msgpack.encode(list(fields.values()))
 
 
 def newest_job(evaluation: Evaluation) -> IngestJob | None:

@@ -12,7 +12,7 @@ reports their obstacles as its own, and publishes or drops them all.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Annotated, Final
 
@@ -33,11 +33,12 @@ from cluster_core.jobs.ingest.chain_cache import ChainCache
 from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job, newest_job
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S
 from cluster_core.jobs.ingest.planning import RestorePlanner, RestoreRequest, begun, is_repeated
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.router import confirm
 
-__all__ = ["NewDatabases"]
+__all__ = ["NewDatabases", "begin_job"]
 
 PARTS_AT_ONCE: Final = 4
 """The part jobs that run concurrently. A large one keeps every server busy; small ones wait."""
@@ -58,8 +59,15 @@ class NewDatabases:
     """Creates, publishes and drops the databases of restores. Each server has one."""
 
     def __init__(
-        self, meta: MetaGroup, databases: Databases, planner: RestorePlanner, targets: Targets
+        self,
+        meta: MetaGroup,
+        databases: Databases,
+        planner: RestorePlanner,
+        targets: Targets,
+        copy_clone: Callable[[IngestJob, SegmentLoader], Awaitable[IngestJob]],
     ) -> None:
+        self.copy_clone: Final = copy_clone
+        """Runs one round of a clone, and returns its next state (``jobs/clones.py``)."""
         self.planner: Final = planner
         self.chains: Final = ChainCache(targets)
         """The chain of a cluster's restore, which all its part jobs read."""
@@ -102,7 +110,7 @@ class NewDatabases:
         except KotobaError:
             await confirm(replica)
             raise
-        job = _begin(request.job, info.id, evaluation, draft)
+        job = begin_job(request.job, info.id, evaluation, draft)
         await self._meta.propose(replica, draft)
         return job
 
@@ -161,7 +169,7 @@ class NewDatabases:
             last = chain.of(others.names[len(others.created)]).backups[-1]
             part = self.planner.of_part(job, last)
             info, draft = self._databases.draft_restoring(last.database, last.partition_count)
-            _begin(part, info.id, evaluation, draft)
+            begin_job(part, info.id, evaluation, draft)
             created, running = (*others.created, info.id), (*others.running, info.id)
             job = replace(job, others=replace(others, created=created, running=running))
         elif job != whole:
@@ -172,7 +180,8 @@ class NewDatabases:
         await self._meta.propose(replica, draft)
 
 
-def _begin(job: IngestJob, database: DatabaseId, meta: Evaluation, draft: Draft) -> IngestJob:
+def begin_job(job: IngestJob, database: DatabaseId, meta: Evaluation, draft: Draft) -> IngestJob:
+    """Add ``job`` to ``draft``, which creates its database."""
     evaluation = meta.for_database(database)
     job = begun(job, None, evaluation, draft.for_database(database))
     draft.put(evaluation.state_key(JOB), encode_job(job))

@@ -31,6 +31,7 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.ingest.point_in_time import Revoked
 
 __all__ = [
+    "NO_JOURNAL",
     "bounded",
     "of_administrators",
     "of_building",
@@ -39,6 +40,7 @@ __all__ = [
     "of_denials",
     "of_expiry",
     "of_indexes",
+    "of_later",
     "of_level",
     "of_revocations",
     "policy_command",
@@ -46,6 +48,11 @@ __all__ = [
 
 NOTES_BYTES_MAX: Final = 256 << 10
 """The notes are part of the job, which is written to the meta log every second."""
+
+NO_JOURNAL: Final = RestoreNote(
+    "the indexes, constraints and denials are the source's current ones: any that were removed "
+    "after the cloned moment are missing"
+)
 
 _SET_PASSWORD: Final = "SET PASSWORD $password CHANGE NOT REQUIRED"
 
@@ -68,6 +75,11 @@ def of_indexes(
 def of_building(constraints: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
     for fact in map(partial(_index_fact, database), constraints):
         yield RestoreNote(f"{fact.subject} was still being built, and is not restored", fact.add)
+
+
+def of_later(indexes: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
+    for fact in map(partial(_index_fact, database), indexes):
+        yield RestoreNote(f"{fact.subject} is left out, since it was not yet in effect", fact.add)
 
 
 def of_expiry(policies: Iterable[tuple[str, int]], database: str) -> Iterator[RestoreNote]:

@@ -251,6 +251,37 @@ class RestorePlanner:
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
         return self._with_notes(self._bounded(job), request, remarks), count
 
+    def of_clone(
+        self, snapshot: Manifest, name: str, current: Iterable[IndexDefinition], *, is_past: bool
+    ) -> IngestJob:
+        """Return the job that copies a live database, with the indexes ``current``, as ``name``."""
+        as_of, source = snapshot.span.upto, snapshot.database
+        chain, indexes = Chain((snapshot,), as_of), indexes_at(snapshot, as_of)
+        denials, remarks = self._denials_to_add(
+            [*_accounts_around(chain), snapshot.accounts],
+            lambda accounts: denials_for_copy(accounts, source, name),
+            Credentials(),
+        )
+        names = set(map(name_of, indexes))
+        remarks += notes.of_expiry(
+            (policy for policy in snapshot.expiry if policy[0] in names), name
+        )
+        live = (index for index in current if index.state < IndexState.DROPPING)
+        remarks += notes.of_later((index for index in live if name_of(index) not in names), name)
+        if is_past and history_at(snapshot, as_of) is None:
+            remarks.append(notes.NO_JOURNAL)
+        require_room_for(len(indexes), self._config.limits, self._cluster_version())
+        return IngestJob(
+            as_of=as_of,
+            cluster=self._cluster_id,
+            indexes=indexes,
+            archived=source,
+            is_copy=True,
+            owns_database=True,
+            notes=notes.bounded(remarks),
+            denials=denials,
+        )
+
     async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
         repository = BackupRepository(self._targets.open(request.target))
         chain = await repository.chain(request.cluster, request.as_of, database=database)

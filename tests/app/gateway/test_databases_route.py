@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.common.hlc import last_of_ms
 from cluster_core.errors import NotLeader
 from kotoba_server.gateway.access import ROLES
 from kotoba_server.gateway.databases import has_prefix_form
@@ -21,6 +22,18 @@ async def test_a_database_is_created_listed_shown_and_dropped(client):
     assert (await client.get("/v1/databases/Shop/status")).status_code == 200
     assert (await client.delete("/v1/databases/shop")).json() == shop
     assert (await client.get("/v1/databases/shop/status")).status_code == 404
+
+
+async def test_a_clone_is_accepted_as_a_restore(client, database):
+    await database.create_database("shop")
+    body = {"name": "copy", "as_of": "1970-01-01T00:00:01Z", "partition_count": 2}
+    response = await client.post("/v1/databases/Shop/clone", json=body)
+    assert (response.status_code, response.json()["state"]) == (202, "preparing")
+    for mistake in {"as_of": "yesterday"}, {"partition_count": 0}, {"name": None}:
+        response = await client.post("/v1/clone", json=body | mistake)
+        assert response.json()["code"] == "invalid_request"
+    options = {"as_of": last_of_ms(1_000), "partition_count": 2}
+    assert database.calls == [(("clone_database", "shop", "copy"), options)]
 
 
 @pytest.mark.parametrize(

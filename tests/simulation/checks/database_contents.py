@@ -31,11 +31,11 @@ Graph = dict[Digest, tuple[Digest, Timestamp]]
 Graphs = dict[str, Graph]
 
 
-async def graph_of(node: SimNode, name: str) -> Graph:
+async def graph_of(node: SimNode, name: str, as_of: Timestamp | None = None) -> Graph:
     async def read(cluster: KotobaCluster) -> Graph:
         graph = {}
         for query in (FindNodes(limit=1_000), FindEdges(limit=1_000)):
-            rows = (await cluster.database(name).execute_query(query)).rows
+            rows = (await cluster.database(name).execute_query(query, as_of=as_of)).rows
             graph |= {row.digest: (row.version, row.updated_at) for row in rows}
         return graph
 

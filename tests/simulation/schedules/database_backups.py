@@ -78,6 +78,9 @@ class Site(Archive):
             lambda it: it.database(database).restore(self.target.url, **how)
         )
 
+    async def clone(self, source: str, name: str, **how: Any) -> RestoreStatus:
+        return await self._any().ask(lambda cluster: cluster.clone_database(source, name, **how))
+
     async def insist(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, Any]]) -> Any:
         for _ in range(300):
             with suppress(*UNSURE):
@@ -125,7 +128,7 @@ async def _fail_power(world: World) -> None:
     world.start_all()
 
 
-async def _fail_repeatedly(world: World, times: int) -> None:
+async def fail_repeatedly(world: World, times: int) -> None:
     for _ in range(times):
         await asyncio.sleep(world.random.uniform(0.05, 0.9))
         await _fail_power(world)
@@ -230,7 +233,7 @@ async def clone_under_crashes(world: World, crashes: int = 4, count: int = 0) ->
     await site.restore(database="copy", source_database="shop", partition_count=count)
     if crashes:
         probe = asyncio.ensure_future(_probe(world, "copy", graphs["copy"]))
-        await _fail_repeatedly(world, crashes)
+        await fail_repeatedly(world, crashes)
         await site.restored("copy")
         await _end(probe)
     await site.restored("copy")
@@ -267,7 +270,7 @@ async def restore_all_under_crashes(world: World, crashes: int = 5) -> None:
     site = await site.lose_everything()
     await site.restore()
     probe = asyncio.ensure_future(_probe(world, "two", graphs["two"]))
-    await _fail_repeatedly(world, crashes)
+    await fail_repeatedly(world, crashes)
     status = await site.restored()
     await _end(probe)
     await require_served(world.nodes[0], graphs)

@@ -121,6 +121,15 @@ async def clone_an_earlier_backup(world: World) -> None:
     await _stays_hidden(world, "copy")
 
 
+async def clone_a_live_database(world: World) -> None:
+    """The denial exists only when the clone begins, or only when it opens."""
+    site = await _shop(world, _DENY)
+    for name, change in ("first", _REVOKE), ("second", _DENY):
+        await site.clone("shop", name)
+        await _run(site, change)
+        await _stays_hidden(world, name)
+
+
 async def restore_elsewhere_under_another_name(world: World) -> None:
     """Only the backup has the denial, which is on the home graph."""
     site = await _shop(

@@ -22,12 +22,13 @@ from kotoba_server.importer.loading.restore_progress import (
     PATH,
     Status,
     counts_of,
+    is_clone,
     require_done,
     watch,
 )
 from kotoba_server.importer.progress import metered
 
-__all__ = ["begin", "go_on", "show"]
+__all__ = ["begin", "follow", "go_on", "show"]
 
 _INTERRUPTED: Final = 130
 _PATIENCE_S: Final = 300.0
@@ -45,8 +46,13 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
             "client may read and change the data. --with-keys restores them with a whole cluster; "
             f"to require a key now, run {cluster_program()} keys create NAME --role admin"
         )
+    follow(url, status, as_json=as_json)
+
+
+def follow(url: str, status: Status, *, as_json: bool) -> None:
+    """Announce a restore or clone that has begun, and return when it is done."""
     if not as_json:
-        console().print(f"restoring {_what(status)}")
+        console().print(_activity(status))
         if others := status.get("other_databases"):
             console().print(f"  with the databases {', '.join(others)}", markup=False)
         for key in status["api_keys"]:
@@ -127,17 +133,19 @@ def _status_line(status: Status) -> str:
         case "given_up":
             return "the restore was given up: the cluster is open, and has nothing of it"
         case "waiting":
-            return f"restoring {_what(status)}: waiting until {status['opens_at']}"
+            return f"{_activity(status)}: waiting until {status['opens_at']}"
         case state:
             far = f", {status['done']:,} of {status['count']:,}" if status["count"] else ""
-            return f"restoring {_what(status)}: {state}{far}"
+            return f"{_activity(status)}: {state}{far}"
 
 
-def _what(status: Status) -> str:
+def _activity(status: Status) -> str:
+    if is_clone(status):
+        return f"cloning {status['source_database']} as of {_moment(status)}"
     if status["initial"]:
-        return "a bulk load, whose segments kotoba import --bulk sends"
+        return "restoring a bulk load, whose segments kotoba import --bulk sends"
     source = f"{name} of " if (name := status.get("source_database")) else ""
-    return f"{source}cluster {status['cluster'][:12]} as of {_moment(status)}"
+    return f"restoring {source}cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 
 def _moment(status: Status) -> str:

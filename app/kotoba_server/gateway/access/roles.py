@@ -181,6 +181,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/v1/databases/{database}"): DISCOVER,
     ("POST", "/v1/databases"): CREATE_DATABASE,
     ("DELETE", "/v1/databases/{database}"): DROP_DATABASE,
+    ("POST", "/v1/clone"): ADMIN,  # it copies data, like a restore
     ("GET", "/v1/keys"): ADMIN,
     ("POST", "/v1/keys"): ADMIN,
     ("DELETE", "/v1/keys/{id}"): ADMIN,

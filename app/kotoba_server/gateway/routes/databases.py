@@ -1,14 +1,15 @@
-"""Database endpoints: list, create, show and drop."""
+"""Database endpoints: list, create, clone, show and drop."""
 
 from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
+import msgspec
 from fastapi import Body, Depends, Path, Request, Response
 
 from cluster_core.catalog.database_table import folded
 from cluster_core.catalog.databases import DatabaseInfo
-from cluster_core.common.hlc import rfc3339
+from cluster_core.common.hlc import parse_timestamp, rfc3339
 from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.access.roles import require_seen
 from kotoba_server.gateway.ports import Database
@@ -17,6 +18,7 @@ from kotoba_server.gateway.routes.dependencies import ServedCluster, handlers_of
 from kotoba_server.gateway.routes.route_classes import json_route, new_router
 from kotoba_server.gateway.schemas import databases as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.restore import Restore
 
 __all__ = ["router"]
 
@@ -75,6 +77,33 @@ async def get_database(database: _Name, request: Request, cluster: ServedCluster
     if not caller.identity.lists(name):
         require_seen(caller.identity, name)
     return to_fastapi(json_response(_document(cluster, await cluster.find_database(name))))
+
+
+@router.post(
+    "/v1/clone",
+    summary="Clone a database",
+    response_model=Restore,
+    status_code=202,
+    responses=problems(
+        *("not_found", "already_exists", "history_collected", "history_lost"),
+        *("read_only", "storage_full", *BAD_BODY, *UNAVAILABLE),
+    ),
+)
+async def clone_database(
+    request: Annotated[schemas.CloneRequest, Body()],
+    http: Request,
+    cluster: ServedCluster,
+) -> Response:
+    """Copies one snapshot of this database, which keeps serving, into a new one. Monitor or abort
+    the clone as the restore of the new database. That answers 503 until it is `done`.
+    """
+    caller = caller_of(http.scope)
+    caller.audited_name = request.name
+    as_of = None if request.as_of is None else parse_timestamp(request.as_of, where="as_of")
+    status = await cluster.clone_database(
+        caller.database, request.name, as_of=as_of, partition_count=request.partition_count
+    )
+    return to_fastapi(json_response(msgspec.to_builtins(status), status=202))
 
 
 @router.delete(

@@ -13,7 +13,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.connection.database import database, program
 from kotoba_server.importer.progress import Meter
 
-__all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
+__all__ = ["PATH", "Status", "counts_of", "is_clone", "last_restore", "require_done", "watch"]
 
 PATH: Final = "/v1/restore"
 
@@ -40,12 +40,16 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
     while status["state"] not in (*_ENDS, *until):
         state = status["state"]
         if state in _UNITS and status["count"]:
+            counts_rows = state == "loading" and is_clone(status)  # its segments are not known
+            unit, reached = (
+                ("rows", status["rows"]) if counts_rows else (_UNITS[state], status["done"])
+            )
             if state != shown:
-                meter.begin(state, status["count"], unit=_UNITS[state])
-                meter.advance(status["done"], status["done"], free=True)
-                shown, done = state, status["done"]
-            meter.advance(status["done"], status["done"] - done)
-            done = status["done"]
+                meter.begin(state, status["count"], unit=unit)
+                meter.advance(status["done"], reached, free=True)
+                shown, done = state, reached
+            meter.advance(status["done"], reached - done)
+            done = reached
         elif state == "loading" and (others := status.get("other_databases")):
             if shown != "others":
                 meter.begin(state, len(others), unit="databases")
@@ -68,6 +72,10 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
         elif status["problem"] and status["state"] in ("preparing", *_UNITS):
             meter.waiting(status["problem"])
     return status
+
+
+def is_clone(status: Status) -> bool:
+    return bool(status.get("source_database")) and not status["target"]
 
 
 def counts_of(status: Status) -> str:

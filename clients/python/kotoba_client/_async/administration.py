@@ -41,6 +41,22 @@ class AsyncAdministration(AsyncBase):
         body = {"name": name, "partition_count": partition_count}
         return await self._answer(untimed("POST", "/v1/databases", body), Database)
 
+    async def clone_database(
+        self,
+        source: str,
+        name: str,
+        *,
+        as_of: str | None = None,
+        partition_count: int | None = None,
+    ) -> Restore:
+        """Create ``name`` as a copy of ``source``, by default as of now. Raises AlreadyExists.
+
+        Returns once the clone is accepted. It serves requests when :meth:`restoring`, on a client
+        of ``name``, reports ``done``.
+        """
+        body = {"name": name, "as_of": as_of, "partition_count": partition_count}
+        return await self._answer(untimed("POST", f"{database_path(source)}/clone", body), Restore)
+
     async def drop_database(self, name: str) -> None:
         """Delete a database with all its data and history. Raises NotFound.
 

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
     [
         denials.drop_and_create,
         denials.clone_an_earlier_backup,
+        denials.clone_a_live_database,
         denials.restore_elsewhere_under_another_name,
         denials.restore_over_namesakes,
         denials.restore_all_rules,
