@@ -123,8 +123,8 @@ class StillConnected(CypherError):
     status = HasEdges.status
     title = HasEdges.title
 
-    def __init__(self) -> None:
-        message = "a node that still has relationships cannot be deleted: use DETACH DELETE"
+    def __init__(self, advice: str = "use DETACH DELETE") -> None:
+        message = f"a node that still has relationships cannot be deleted: {advice}"
         super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", message)
 
 

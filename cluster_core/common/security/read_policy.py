@@ -62,6 +62,15 @@ class ReadPolicy:
     def edges(self) -> ElementPolicy:
         return ElementPolicy(self.rules, "edges")
 
+    @cached_property
+    def labels(self) -> list[str]:
+        """The labels on which the visibility of anything depends."""
+        return sorted({rule.name for rule in self.rules if rule.of == "nodes" and rule.name})
+
+    @cached_property
+    def may_hide_edges(self) -> bool:
+        return not (self.nodes.shows_matches(()) and self.edges.shows_matches(()))
+
     def of(self, elements: Literal["nodes", "edges"]) -> ElementPolicy:
         return self.nodes if elements == "nodes" else self.edges
 

@@ -118,7 +118,7 @@ class ClaimBuilder:
         lists_keys = count <= LOCKED_MAX
         names = self._tracker.searched_names() if count <= CHANGES_MAX else []
         claim.changed, images = self.store.changes.assigned, dict[Image, None]()
-        async for some in in_slices(elements, ELEMENTS_PER_TURN):
+        async for some in in_slices(self.store.changes.unmask(elements), ELEMENTS_PER_TURN):
             stored = [it for it in some if len(it.id) == ID_BYTES]
             new = [it for it in some if len(it.id) != ID_BYTES and not it.deleted]
             if any(it.deleted or type(it) is Relationship for it in stored):

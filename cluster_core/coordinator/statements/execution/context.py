@@ -14,6 +14,7 @@ from cluster_core.common.ports import Random
 from cluster_core.common.reports.deployment import Deployment
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.security.read_policy import ReadPolicy
+from cluster_core.common.security.write_policy import WritePolicy
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.derived.column_cache import ColumnCache
@@ -78,6 +79,8 @@ class StatementContext:
     """A restricted user's transaction has a context of its own, so none of its readers, not even
     that of a retry or a batch, can omit the policy.
     """
+    write_policy: WritePolicy | None = None
+    """Without one, a user with a read policy cannot write."""
 
     def snapshot_reader(
         self,

@@ -56,6 +56,8 @@ class PrecisionLockBuilder:
 
     def build(self, store: SnapshotStore, statements: Sequence[Statement]) -> PrecisionLock:
         """``statements`` are all that have run on ``store``."""
+        if store.is_restricted:  # a leader would run their conditions on hidden values
+            return PrecisionLock(_reads_of(store), None)
         return self.with_reads(_reads_of(store), statements)
 
     def with_reads(self, reads: ReadSet, statements: Sequence[Statement]) -> PrecisionLock:

@@ -28,6 +28,7 @@ from cluster_core.coordinator.statements.results import (
     encode_stored_result,
     stamp,
 )
+from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
 from cluster_core.coordinator.statements.writes.uniqueness import name_duplicate
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
@@ -140,6 +141,8 @@ async def execute(
         statement.now_ms, random, store.digest_of, statement.integer_ids, context.database
     )
     store.use(statement.program.node_usage)
+    if isinstance(store.changes, MaskedBuffer):
+        await store.changes.mask_again()
     table: Table | None = None
     usage = store.snapshot_reader.usage = None if store.activity is None else store.activity.usage
     if usage is not None:
@@ -360,6 +363,7 @@ class RetryLoop:
                 self._is_in_doubt, error.is_in_doubt = self._is_in_doubt or error.is_in_doubt, False
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
+                store.redact(error)
                 if isinstance(error, AlreadyExists):
                     name_duplicate(error, store.changes.touched.values())
                 if not isinstance(error, Outdated):

@@ -23,6 +23,7 @@ from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms, left_ms
 from cluster_core.common.security.read_policy import ReadPolicy
+from cluster_core.common.security.write_policy import WritePolicy
 from cluster_core.common.types import IsolationLevel, Timestamp
 from cluster_core.common.versioning.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -48,6 +49,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
 )
 from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
 from cluster_core.coordinator.statements.results import decode_stored_result, encode_stored_result
+from cluster_core.coordinator.statements.writes.redaction import redact
 from cluster_core.coordinator.statements.writes.size_advice import advising
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.statements import CypherResult, Statement
@@ -93,10 +95,14 @@ class Statements:
         )
         return Statements(context, self._admission)
 
-    def restricted_to(self, policy: ReadPolicy) -> Statements:
+    def restricted_to(
+        self, policy: ReadPolicy | None, write_policy: WritePolicy | None
+    ) -> Statements:
         """Return the entry point for a restricted user."""
         restricted = copy(self)
-        restricted._context = dataclasses.replace(self._context, policy=policy)
+        restricted._context = dataclasses.replace(
+            self._context, policy=policy, write_policy=write_policy
+        )
         return restricted
 
     async def prepare(
@@ -260,6 +266,8 @@ class Statements:
                 return await self._write_batches_once(statement, keyed, ending, attempts)
             return await self._write_or_refuse(statement, keyed, attempts)
         except RefusedBefore as before:
+            if self._context.policy is not None:
+                redact(before)
             raise before.refusal from None
         except RetryError as error:
             raise attempts.client_error(error) from None
@@ -271,6 +279,8 @@ class Statements:
             if statement.unsupported:
                 raise invalid(list(statement.unsupported)) from error
             raise
+        if (policy := self._context.policy) is not None:  # or a replay shows what is hidden since
+            asked += b"".join(sorted(encode_message(list(rule)) for rule in policy.rules))
         home = keyed_partition(principal, key, 0, self._context.router.partitions)
         return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
 

@@ -23,7 +23,7 @@ from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.runtime.operators import column_writes
 from cluster_core.cypher.values import Element, Relationship
-from cluster_core.errors import AlreadyExists, TooLarge
+from cluster_core.errors import AlreadyExists, ConstraintViolated, TooLarge
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
@@ -57,9 +57,13 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
     """
     if not store.changes.touched:
         return None
+    assert len(store.changes.unmasked) == len(store.changes.touched), "a statement has not finished"
     if context.router.cluster_version() >= max(WRITE_SETS, SEGMENTS):
         try:
             return await as_write_sets(context, store)
+        except ConstraintViolated as error:
+            store.redact(error)
+            raise
         except AlreadyExists:
             item = await as_operations(store)
             if store.cids.is_large:
@@ -76,7 +80,7 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
 
 async def as_operations(store: SnapshotStore) -> TransactionItem | None:
     """The item cannot be sent if ``store.cids.is_large`` is True afterwards."""
-    await store.load(store.cids.unread_deletions())
+    await store.load_deletions()
     operations = await store.cids.operations()
     store.account.owns(operations)
     return TransactionItem(operations[0].partition, operations, answer=b"") if operations else None
@@ -110,7 +114,7 @@ async def _build(
     """Return the write sets of ``store``. Raises TooLarge."""
     cids, limits = store.cids, context.limits
     uniqueness = store.edge_uniqueness()
-    edge_indexes = await uniqueness.check(store.changes.touched.values())
+    edge_indexes = await uniqueness.check(store.changes.unmasked.values())
     builder = WriteSetBuilder(
         store.snapshot_reader.timestamp,
         *context.indexes.cache().maintained(),
@@ -122,7 +126,7 @@ async def _build(
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
     deleted: list[Vertex] = []
-    for (are_deleted, _, _), run in groupby(store.changes.touched.values(), _KIND_OF_CHANGE):
+    for (are_deleted, _, _), run in groupby(store.changes.unmasked.values(), _KIND_OF_CHANGE):
         if are_deleted:
             batches = _delete(builder, run, deleted)
         else:

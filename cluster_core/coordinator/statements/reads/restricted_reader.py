@@ -15,17 +15,20 @@ from typing import Final, assert_never, cast
 
 from msgspec.structs import replace
 
+from cluster_core.columns.reads.read_log import ReadLog
 from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Digest, EntityId, Name, Timestamp, id_of
 from cluster_core.coordinator.statements.reads.latest_labels import LatestLabels
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.store import Links, Search
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.masking import masked, masked_properties, names_of
-from cluster_core.graph.model.records import VERTEX
+from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.pairs import Pair
 from cluster_core.scan.plan import (
@@ -42,12 +45,14 @@ from cluster_core.scan.results import CountRow
 from cluster_core.scan.scatter_gather import Hop
 from cluster_core.scan.tasks import Stored
 
-__all__ = ["RestrictedReader"]
+__all__ = ["RECORDS_AT_A_TIME", "RestrictedReader"]
 
 RECORDS_AT_A_TIME: Final = 200
 """So many of the largest records can be loaded together."""
 REMEMBERED_MAX: Final = 50_000
 """The nodes whose visibility a reader remembers."""
+ORIGINAL_VALUES_MAX: Final = 20_000
+"""A writer keeps stored records with so many short values, to spare a second read."""
 _TRUE: Final = AllOf(())
 _FALSE: Final = AnyOf(())
 
@@ -58,11 +63,85 @@ class RestrictedReader(SnapshotReader):
     policy: ReadPolicy
     latest: LatestLabels | None = None
     """Set for a read of the past, if the policy depends on labels."""
+    keeps_originals = False
+    _original_values = 0
     _remembered_at: Timestamp = 0
 
     @cached_property
     def _is_node_visible(self) -> dict[EntityId, bool]:
         return {}
+
+    # For writers.
+
+    @property
+    def unfiltered(self) -> SnapshotReader:
+        """It shares all attributes, so it follows this reader to each new snapshot and read set."""
+        reader = object.__new__(SnapshotReader)
+        reader.__dict__ = self.__dict__
+        return reader
+
+    @cached_property
+    def _originals(self) -> dict[Digest, Entity]:
+        return {}
+
+    def forget_originals(self) -> None:
+        self._originals.clear()
+        self._original_values = 0
+
+    def begin(self, deadline: float) -> None:
+        super().begin(deadline)
+        self.forget_originals()
+
+    def _keep_originals(self, entities: Iterable[Entity | None]) -> None:
+        for entity in filter(None, entities):
+            if self._original_values > ORIGINAL_VALUES_MAX:
+                return
+            if not self._originals or are_short(entity.properties.values()):
+                self._originals[entity.digest] = entity
+            self._original_values += 1 + len(entity.properties)
+
+    async def originals(self, records: Sequence[Entity]) -> list[Entity]:
+        """Return the stored record for each masked one of this snapshot."""
+        found = {record.digest: self._originals.get(record.digest) for record in records}
+        missing = [record for record in records if found[record.digest] is None]
+        for kind, entity_type in ((VERTEX, Vertex), (EDGE, Edge)) if missing else ():
+            wanted = [record for record in missing if type(record) is entity_type]
+            names = [record.digest for record in wanted]
+            sources = [
+                record.source if type(record) is Edge else record.digest for record in wanted
+            ]
+            found.update(zip(names, await super().entities(kind, names, sources), strict=True))
+            self.release_memory()
+        originals = list(filter(None, found.values()))
+        assert len(originals) == len(records), "a snapshot does not change"
+        return originals
+
+    async def hides_any(self, links: Links) -> bool:
+        """Test unfiltered, typed links of visible nodes."""
+        has_types = all(self.policy.edges.shows((name,)) for name in set(links.types))
+        return not has_types or bool(await self._hidden_nodes(links.fars))
+
+    def restart_tracking(self) -> ReadTracker:
+        self._is_node_visible.clear()  # or those reads would be missing from the new read set
+        return super().restart_tracking()
+
+    def read_log(self) -> ReadLog | None:
+        if self._read_log is not None or (tracker := self.read_tracker) is None:
+            return self._read_log
+        tracker.defer(lambda _: self._widen_cached_reads(log, tracker))  # before they are tracked
+        log = cast("ReadLog", super().read_log())
+        return log
+
+    def _widen_cached_reads(self, log: ReadLog, tracker: ReadTracker) -> None:
+        """The cache logs neither the nodes that it hides, nor that a condition has met a mask."""
+        for label in self.policy.labels:
+            tracker.search(VERTEX, (label,), None)
+        for place, (searched, where) in enumerate(log.searches):
+            search = Search("nodes" if searched.kind == VERTEX else "edges", searched.labels)
+            log.searches[place] = (
+                searched,
+                where and _relaxed(where, partial(self._shows_key, search)),
+            )
 
     # Scans.
 
@@ -146,7 +225,7 @@ class RestrictedReader(SnapshotReader):
         return [digest if digest in visible else None for digest in digests]
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
-        raise AssertionError("a restricted user cannot write")
+        raise AssertionError("constraints need the unfiltered reader")
 
     # Entities.
 
@@ -184,6 +263,8 @@ class RestrictedReader(SnapshotReader):
 
         chunks = in_slices(entities, RECORDS_AT_A_TIME)
         visible = [shown(entity) async for chunk in chunks for entity in chunk]
+        if self.keeps_originals:
+            self._keep_originals(compress(entities, visible))
         return visible if self.latest is None else await self._still_visible(visible)
 
     async def _still_visible(self, entities: Sequence[Entity | None]) -> list[Entity | None]:

@@ -204,6 +204,11 @@ class SnapshotReader:
     def key_memo(self) -> KeyMemo:
         return KeyMemo()
 
+    @property
+    def unfiltered(self) -> SnapshotReader:
+        """The reader of the same snapshot and read set that hides nothing."""
+        return self
+
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None

@@ -195,7 +195,8 @@ class CidAssigner:
         """Return the element's final record, or its last if deleted. Unknown times are NOT_YET."""
         if element.deleted or identity_of(element) not in self._changes.touched:
             return self._basis(element)
-        return self.final_version(element)[0]
+        final = self.final_version(element)[0]
+        return replace(final, version=final.digest) if self._changes.is_masked else final
 
     def final_version(self, element: Element) -> tuple[Entity, bytes, int]:
         """Return a live element's final version, its block unless it is stored already, and the
@@ -206,7 +207,7 @@ class CidAssigner:
             return first, self._first[element.id][2], count_values(first.properties)
         basis = element.record or self._basis(element)
         values = count_values(basis.properties) if element.record is None else 0
-        if (update := _update(element, basis)) is None:
+        if (update := _update(element, basis) or self._rewrite(element)) is None:
             return basis, self._first[element.id][2] if element.record is None else b"", values
         if element.record is None:
             self._note_replaced(element)
@@ -223,6 +224,12 @@ class CidAssigner:
             final = Edge(digest, digest_of(block), *ends, properties, created_at, NOT_YET)
         return final, block, values + count_values(update.properties)
 
+    def _rewrite(self, element: Element) -> UpdateNode | UpdateEdge | None:
+        """Return an empty update, if the unchanged ``element`` needs a new version."""
+        if identity_of(element) not in self._changes.rewritten:
+            return None
+        return (UpdateNode if type(element) is Node else UpdateEdge)(self.digest_of(element), {})
+
     def final_versions(
         self, elements: list[Element]
     ) -> tuple[list[Entity], list[bytes], int] | None:
@@ -237,8 +244,9 @@ class CidAssigner:
         ):
             return None
         if elements[0].record is not None:
-            is_node = type(elements[0]) is Node
-            return _next_vertices(cast("list[Node]", elements), maps) if is_node else None
+            if type(elements[0]) is not Node or self._changes.rewritten:
+                return None
+            return _next_vertices(cast("list[Node]", elements), maps)
         ids, zeros = [it.id for it in elements], repeat(0)
         if len(ids[0]) == ID_BYTES or not self._first.keys().isdisjoint(ids):
             return None
@@ -275,7 +283,7 @@ class CidAssigner:
     def unread_deletions(self) -> Iterator[Element]:
         """Yield the unloaded deleted relationships, whose CIDs :meth:`operations` needs."""
         detached = self._changes.detached
-        for identity, one in self._changes.touched.items():
+        for identity, one in self._changes.unmasked.items():
             if one.properties is None and identity not in detached:
                 yield one
 
@@ -324,7 +332,7 @@ class CidAssigner:
 
         An element that needs no operation yields None, so that the caller can count the work.
         """
-        touched, detached = self._changes.touched, self._changes.detached
+        touched, detached = self._changes.unmasked, self._changes.detached
         deleted = [one for one in touched.values() if one.deleted and not is_new(one)]
         ends: set[bytes] = set()
         for one in deleted:
@@ -342,7 +350,7 @@ class CidAssigner:
             if one.deleted:
                 continue
             if not is_new(one):
-                update = _update(one, self._basis(one))
+                update = _update(one, self._basis(one)) or self._rewrite(one)
                 yield None if update is None else self._placed(one, update)
             else:
                 yield self._creation(one)

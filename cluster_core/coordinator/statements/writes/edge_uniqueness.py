@@ -104,7 +104,7 @@ class EdgeUniqueness:
 
     def _current_keys(self, owner: bytes, record: Edge, indexes: UniqueIndexes) -> set[UniqueKey]:
         """Return the keys that an edge of the snapshot has after the transaction's changes."""
-        if isinstance(changed := self._changes.touched.get(owner), Relationship):
+        if isinstance(changed := self._changes.unmasked.get(owner), Relationship):
             return _keys_of(changed, indexes)
         if not self._changes.deleted_hubs.isdisjoint(map(id_of, (record.source, record.target))):
             return set()

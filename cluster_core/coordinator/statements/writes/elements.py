@@ -285,10 +285,10 @@ class Elements:
                 new.append(vertex.properties)
         if new:
             self.weigh(len(new))
-            await self._weigh_loaded(new)
+            await self.weigh_loaded(new)
         return nodes
 
-    async def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
+    async def weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
         """Account for the properties of kept elements."""
         if _have_short_values(maps):
             self.weigh(sum(map(weight_of_short, maps)))
@@ -330,4 +330,4 @@ class Elements:
                         element.read(entity)  # type: ignore[attr-defined]  # it is of this kind
                         loaded.append(entity.properties)
             if self.keeps:
-                await self._weigh_loaded(loaded)
+                await self.weigh_loaded(loaded)

@@ -91,7 +91,7 @@ class UniquenessCheck:
         owners = await self._snapshot_reader.peek_owners(unclaimed) if unclaimed else []
         for key, owner in zip(unclaimed, owners, strict=True):
             if owner is not None:
-                changed = self._changes.touched.get(id_of(owner))
+                changed = self._changes.unmasked.get(id_of(owner))
                 if not isinstance(changed, Node) or (
                     changed is not self._claims[key] and key in _keys_of(changed, indexes)
                 ):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import chain, compress, count, filterfalse, repeat
 from operator import add, attrgetter
 from struct import Struct
@@ -39,7 +39,7 @@ from cluster_core.scan.pairs import Pair
 from cluster_core.scan.plan import Direction
 from cluster_core.scan.scatter_gather import CHUNK
 
-__all__ = ["WriteBuffer", "differences"]
+__all__ = ["State", "WriteBuffer", "differences", "state_of"]
 
 _VALIDATED_MAX: Final = 4_096
 """So many valid property names are remembered, and as many sets of labels."""
@@ -79,11 +79,11 @@ def _is_same(one: Value, other: Value) -> bool:
     return one == other or (one != one and other != other)  # noqa: PLR0124
 
 
-_State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
+State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
 """The labels and properties of an existing element."""
 
 
-def _state_of(element: Element) -> _State:
+def state_of(element: Element) -> State:
     labels = element.labels if isinstance(element, Node) else None
     return labels or (), element.properties or {}
 
@@ -101,7 +101,7 @@ class _Savepoint(NamedTuple):
     superseded: int
     locked: int
     deleted_hubs: frozenset[EntityId]
-    earlier_states: dict[bytes, _State | None]
+    earlier_states: dict[bytes, State | None]
     """Filled by the next statement, for each element that it changes."""
     newly_locked: dict[bytes, Element]
     """The elements that the next statement locks, perhaps again."""
@@ -109,6 +109,11 @@ class _Savepoint(NamedTuple):
 
 class WriteBuffer:
     """The uncommitted changes of one transaction. Without ``allowed`` it rejects every change."""
+
+    is_masked = False
+    """True if its elements lack hidden properties (``masked_buffer.py``)."""
+    rewritten: Collection[bytes] = ()
+    """The elements that get a new version even if unchanged, lest its absence confirm a guess."""
 
     def __init__(
         self,
@@ -120,6 +125,9 @@ class WriteBuffer:
     ) -> None:
         self.touched: Final[dict[bytes, Element]] = {}
         """Created, changed and deleted elements by identity, in order of their first change."""
+        self.unmasked = self.touched
+        """The same with their hidden data, as of the last finished statement. Only these may be
+        committed, and no client may see them."""
         self.detached: Final[dict[bytes, Relationship]] = {}
         """Relationships that are deleted with an endpoint, and need no operation of their own."""
         self.superseded: Final[dict[bytes, int]] = {}
@@ -139,7 +147,7 @@ class WriteBuffer:
         self._has_float_lists = "float-lists" in limits.neo4j_behaviours
         self._cluster_version = cluster_version
         self._is_allowed = allowed
-        self._before: dict[bytes, _State | None] = {}
+        self._before: dict[bytes, State | None] = {}
         """The state of each element before the current statement changed it, or None if it is
         new.
         """
@@ -248,7 +256,7 @@ class WriteBuffer:
             self.account.add(CHANGE_BYTES * len(first))
             self.superseded.update(zip(first, count(len(self.superseded))))
         unseen = filterfalse(self._before.__contains__, distinct)
-        self._before.update({it: _state_of(distinct[it]) for it in unseen})
+        self._before.update({it: state_of(distinct[it]) for it in unseen})
         self._touch_all(distinct)
         if replace or None in chain.from_iterable(map(dict.values, maps)):
             for element, given in zip(elements, maps, strict=True):
@@ -404,7 +412,7 @@ class WriteBuffer:
         if identity not in self._before:
             if not is_created:
                 _require_stored(element)
-            self._before[identity] = None if is_created else _state_of(element)
+            self._before[identity] = None if is_created else state_of(element)
             if identity not in self.touched:
                 self.account.add(CHANGE_BYTES)
                 if not is_created:
@@ -510,10 +518,14 @@ class WriteBuffer:
 
     # The end of a statement.
 
+    def unmask(self, elements: list[Element]) -> list[Element]:
+        """Replace those of ``elements`` that have a counterpart in :attr:`unmasked`."""
+        return elements
+
     def changed(self, *, since_start: bool = False) -> list[Element]:
-        """The elements that the current statement, or else any since the start of the transaction,
+        """The unmasked elements that the current statement, or else any of the transaction,
         has created or changed, and not deleted."""
-        changed = map(self.touched.__getitem__, self.touched if since_start else self._before)
+        changed = map(self.unmasked.__getitem__, self.touched if since_start else self._before)
         return [one for one in changed if not one.deleted]
 
     async def count_into(self, counters: Counters) -> None:
@@ -592,7 +604,7 @@ def _count_created(effects: Effects, elements: list[Element]) -> None:
     effects.properties_set += sum([len(it.properties or ()) for it in elements])
 
 
-def _count(effects: Effects, element: Element, before: _State) -> None:
+def _count(effects: Effects, element: Element, before: State) -> None:
     if element.deleted:
         effects.nodes_deleted += type(element) is Node
         effects.relationships_deleted += type(element) is not Node

@@ -252,10 +252,18 @@ class WriteOverlay:
             await self._elements.load(wanted := [it for it in some if type(it) is _CLASSES[of]])
             yield [one.record for one in wanted if one.record is not None]
 
+    @property
+    def _must_scan_edges(self) -> bool:
+        """True if the snapshot's count cannot be corrected by the changes. Under read committed,
+        a changed relationship may have been hidden since, with one of its ends."""
+        policy, changes = self._snapshot_reader.policy, self._changes
+        may_be_hidden = policy and changes.superseded and not policy.nodes.shows_matches(())
+        return bool(changes.deleted_hubs or may_be_hidden)
+
     async def count(self, search: Search) -> int:
         if not self._is_possible(search):
             return 0
-        has_unlisted = search.of == "edges" and self._changes.deleted_hubs
+        has_unlisted = search.of == "edges" and self._must_scan_edges
         if has_unlisted or await self._unique_lookup(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
         (row,) = await self._snapshot_reader.counts(search)
@@ -267,7 +275,7 @@ class WriteOverlay:
         return row.count - gone + len(await self._changed(search))
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
-        if of == "edges" and self._changes.deleted_hubs:
+        if of == "edges" and self._must_scan_edges:
             types: Counter[str] = Counter()
             async for page in self.scan(Search(of), PAGE_MAX, None):
                 types.update(one.type for one in cast("Sequence[Relationship]", page))

@@ -225,9 +225,9 @@ class Serializable(Isolation):
         try:
             result = await run_once(self._context, statement, store)
             # The commit reads these from the same snapshot, so they must be validated too.
-            await store.load(store.cids.unread_deletions())
+            await store.load_deletions()
             if not self._scope.eager_constraints:
-                await store.edge_uniqueness().check(store.changes.touched.values())
+                await store.edge_uniqueness().check(store.changes.unmasked.values())
             read_set = _read_set_of(store)
             has_searched = any(reads.sieves for _, reads in read_set)
             if result.effects != Effects() and not (has_searched or store.changes.has_read_locks):

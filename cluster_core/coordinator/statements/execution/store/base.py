@@ -12,11 +12,14 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.schema import Schema
+from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.writes.elements import Elements
+from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
 from cluster_core.coordinator.statements.writes.ordered_overlay import OrderedOverlay
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
@@ -24,7 +27,7 @@ from cluster_core.coordinator.statements.writes.write_memory import MemoryAccoun
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.store import BatchOutcome, BatchWork
-from cluster_core.graph.evaluation.node_usage import NodeUsage, union
+from cluster_core.graph.evaluation.node_usage import NodeUsage, union, usage_of
 
 __all__ = ["InnerTransaction", "StoreBase"]
 
@@ -70,12 +73,13 @@ class StoreBase:
         memory = self._context.governor.memory
         self.account = MemoryAccount(memory, limits.transaction_memory_bytes_max)
         self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
-        self.changes = WriteBuffer(
-            self._elements,
-            limits,
-            self._context.router.cluster_version,
-            allowed=writes and snapshot_reader.policy is None,  # a masked record would lose data
-        )
+        basics = self._elements, limits, self._context.router.cluster_version
+        if (policy := self._context.write_policy) is None or not writes:
+            self.changes = WriteBuffer(*basics, allowed=writes and snapshot_reader.policy is None)
+        elif isinstance(snapshot_reader, RestrictedReader):
+            self.changes = MaskedBuffer(*basics, policy, snapshot_reader)
+        else:
+            self.changes = CheckedBuffer(*basics, policy)
         parts = snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         self._overlay = (
             OrderedOverlay(*parts, self._context.replaced_nonces)
@@ -107,7 +111,10 @@ class StoreBase:
         tracker = self.snapshot_reader.read_tracker
         if tracker is None or self._context.router.cluster_version() < CLAIMS:
             return None
-        return union(tracker.usage, self.changes.assigned)
+        usage = union(tracker.usage, self.changes.assigned)
+        if (policy := self._context.policy) is not None:
+            return union(usage, usage_of(policy.labels, ()))
+        return usage
 
     def _begin_side_effect(self) -> None:
         self._begin_unrepeatable()

@@ -86,10 +86,16 @@ class StoreCacheAccess(StoreReads):
         return (
             saving >= CHANGE_COST * len(self.changes.touched)
             and self.may_cache_prefix
+            and not self._has_masked_changes
             and self._context.limits.row_order == "any"
             and not (self.snapshot_reader.will_speculate or self.changes.deleted_hubs)
             and self._context.columns.is_enabled
         )
+
+    @property
+    def _has_masked_changes(self) -> bool:
+        """A view of the cache applies either a read policy or the transaction's changes."""
+        return self.changes.is_masked and bool(self.changes.touched)
 
     def renew_scan_budget(self) -> None:
         self.snapshot_reader.prolong(self.snapshot_reader.deadline)
@@ -99,6 +105,8 @@ class StoreCacheAccess(StoreReads):
         return None if generation is None else generation.statistics()
 
     async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        if self._has_masked_changes:
+            return None
         reader, cache = self.snapshot_reader, self._context.columns
         loop = asyncio.get_running_loop()
         began = loop.time()

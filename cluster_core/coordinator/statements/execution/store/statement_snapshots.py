@@ -7,11 +7,11 @@ they are still the records of that one.
 
 from __future__ import annotations
 
-from contextlib import aclosing
 from itertools import islice
 
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.statements.execution.restricted_deletion import has_stored_links
 from cluster_core.coordinator.statements.execution.store.writes import StoreWrites
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.writes.elements import is_new
@@ -60,21 +60,20 @@ class StoreSnapshots(StoreWrites):
         that they have deleted, and both ends of each new relationship. Their claims ensure it,
         unless those were lost.
         """
-        touched = self.changes.touched
+        touched = self.changes.unmasked
         older = map(touched.__getitem__, list(islice(self.changes.superseded, self._older_count)))
         async for elements in in_slices(older, CHUNK):
             for kind, of_kind in _by_kind(elements):
                 names, sources = [element.id for element in of_kind], list(map(_source_of, of_kind))
-                current = await self.snapshot_reader.entities(kind, names, sources)
+                current = await self.snapshot_reader.unfiltered.entities(kind, names, sources)
                 self.snapshot_reader.release_memory()
                 for element, entity in zip(of_kind, current, strict=True):
                     assert element.record is not None
                     if entity is None or entity.version != element.record.version:
                         raise changed("changed an element that this one had locked")
-            if deleted := self._deleted_nodes(elements):
-                async with aclosing(self.expand(deleted, "both", None, first=1)) as links:
-                    if await anext(links, None) is not None:
-                        raise changed("changed the relationships of a deleted node")
+            deleted = self._deleted_nodes(elements)
+            if deleted and await has_stored_links(self.snapshot_reader, self.changes, deleted):
+                raise changed("changed the relationships of a deleted node")
         await self._require_live_ends()
 
     async def _require_live_ends(self) -> None:
@@ -86,7 +85,7 @@ class StoreSnapshots(StoreWrites):
             if not is_new(end)
         }
         async for names in in_slices(ends, CHUNK):
-            if not all(await self.snapshot_reader.entities(VERTEX, names, names)):
+            if not all(await self.snapshot_reader.unfiltered.entities(VERTEX, names, names)):
                 raise changed("deleted an end of a new relationship")
             self.snapshot_reader.release_memory()
 
@@ -99,7 +98,7 @@ class StoreSnapshots(StoreWrites):
             self.snapshot_reader.restart_tracking(),
             self._context.router.partitions,
         )
-        stored = map(self.changes.touched.__getitem__, list(self.changes.superseded))
+        stored = map(self.changes.unmasked.__getitem__, list(self.changes.superseded))
         async for elements in in_slices(stored, CHUNK):
             for kind, of_kind in _by_kind(elements):
                 homes = partitions.of_each(map(_source_of, of_kind))

@@ -7,14 +7,20 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import asdict
 
 from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.restricted_deletion import RestrictedDeletion
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads
+from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer
 from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
+from cluster_core.coordinator.statements.writes.elements import Elements
+from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
+from cluster_core.coordinator.statements.writes.redaction import redact
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import KotobaError
 from cluster_core.graph.model.values import Value
 
 __all__ = ["StoreWrites"]
@@ -66,8 +72,26 @@ class StoreWrites(StoreReads):
 
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
         if self._deletion is None:
-            self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
+            context, kept, changes = self._context, self._elements, self.changes
+            self._deletion = (
+                RestrictedDeletion(context, kept, changes, self._overlay, self.snapshot_reader)
+                if isinstance(changes, CheckedBuffer)
+                else Deletion(context, kept, changes, self._overlay)
+            )
         await self._deletion.delete(elements, detach=detach)
+
+    async def load_deletions(self) -> None:
+        """Load the deleted relationships whose CIDs the operations of a commit need."""
+        elements = self._elements
+        if self.changes.is_masked:  # they may be hidden by now
+            reader = self.snapshot_reader.unfiltered
+            elements = Elements(reader, self._context.limits, self.account, kept=True)
+        await elements.load(self.cids.unread_deletions())
+
+    def redact(self, error: KotobaError) -> None:
+        """Remove from a constraint's ``error`` what may be hidden from the user."""
+        if self.changes.is_masked:
+            redact(error)
 
     def counters(self) -> dict[str, int]:
         return asdict(self.changes.operations)
@@ -78,7 +102,9 @@ class StoreWrites(StoreReads):
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
         catalog = self._context.indexes
-        return EdgeUniqueness(self.snapshot_reader, self.changes, catalog, self.digest_of)
+        return EdgeUniqueness(
+            self.snapshot_reader.unfiltered, self.changes, catalog, self.digest_of
+        )
 
     async def finish(self) -> Counters:
         """End a statement and count its changes. Raises StillConnected or a constraint's error."""
@@ -88,6 +114,8 @@ class StoreWrites(StoreReads):
         if self.changes.touched:
             if ends := self.cids.unread_ends():
                 await self.load(ends)
+            if isinstance(self.changes, MaskedBuffer):
+                counters.effects.properties_set += await self.changes.merge_statement()
             if self._has_eager_constraints:
                 await self._check_constraints()
             await self.changes.count_into(counters)
@@ -95,7 +123,7 @@ class StoreWrites(StoreReads):
 
     async def _check_constraints(self) -> None:
         reader, catalog, changed = (
-            self.snapshot_reader,
+            self.snapshot_reader.unfiltered,
             self._context.indexes,
             self.changes.changed(since_start=self._checks is None),
         )
@@ -105,5 +133,9 @@ class StoreWrites(StoreReads):
                 self.edge_uniqueness(),
             )
         await check_constraints(changed, catalog, self.digest_of, reader.deadline)
-        await self._checks[0].check(changed, catalog)
-        await self._checks[1].check(changed)
+        try:
+            await self._checks[0].check(changed, catalog)
+            await self._checks[1].check(changed)
+        except KotobaError as error:
+            self.redact(error)
+            raise
