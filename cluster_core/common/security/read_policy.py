@@ -19,10 +19,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
-from functools import cached_property
-from typing import Literal, NamedTuple, Protocol
+from functools import cached_property, lru_cache
+from typing import Final, Literal, NamedTuple, Protocol
 
 __all__ = ["ElementPolicy", "ReadPolicy", "ReadRule", "Scope"]
+
+_LABEL_SETS_MAX: Final = 64
 
 
 class ReadRule(NamedTuple):
@@ -128,12 +130,20 @@ class ElementPolicy:
         self._has_one_name = of == "edges"
         self._traverse = Scope.of([rule for rule in own if rule.action == "traverse"])
         self._read = {key: Scope.of(named + by_key[None]) for key, named in by_key.items()}
+        self.exceptions = lru_cache(_LABEL_SETS_MAX)(self._exceptions)
 
     def shows(self, names: Collection[str]) -> bool:
         return self._traverse.allows(names)
 
     def shows_key(self, names: Collection[str], key: str) -> bool:
         return self._read.get(key, self._read[None]).allows(names)
+
+    def _exceptions(self, names: tuple[str, ...]) -> tuple[bool, frozenset[str | None]]:
+        """Return :meth:`shows_key` for most keys, and the keys with the other answer."""
+        usual = self._read[None].allows(names)
+        return usual, frozenset(
+            key for key, scope in self._read.items() if scope.allows(names) != usual
+        )
 
     def shows_all_keys(self, names: Collection[str]) -> bool:
         return all(scope.allows(names) for scope in self._read.values())

@@ -32,6 +32,7 @@ def masked(entity: E, policy: ElementPolicy) -> E:
 def masked_properties(
     properties: dict[str, Value], names: Collection[str], policy: ElementPolicy
 ) -> dict[str, Value]:
-    if policy.shows_all_keys(names):
+    shows_others, exceptions = policy.exceptions(tuple(names))
+    if shows_others and not exceptions:
         return properties
-    return {key: value for key, value in properties.items() if policy.shows_key(names, key)}
+    return {key: value for key, value in properties.items() if (key in exceptions) != shows_others}

@@ -14,8 +14,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from copy import copy
-from functools import cached_property, partial
+from functools import cached_property, lru_cache, partial
 from hashlib import sha256
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -73,6 +74,9 @@ from cluster_core.txn.items import StoredResponse, TransactionItem
 
 __all__ = ["Statements"]
 
+POLICIES_MAX: Final = 64
+"""The entry points for restricted users that are kept. Each copies the context and its limits."""
+
 
 class Statements:
     """The entry point for Cypher: prepares and runs statements, and begins transactions."""
@@ -85,6 +89,7 @@ class Statements:
         self.sweeper = partial(Sweeper, context)
         self.compile_filter = partial(StatementFilter, context)
         self.serve_fragment = partial(serve_fragment, context)
+        self.restricted_to = lru_cache(POLICIES_MAX)(self._restricted_to)
 
     @cached_property
     def of_system(self) -> Statements:
@@ -95,7 +100,7 @@ class Statements:
         )
         return Statements(context, self._admission)
 
-    def restricted_to(
+    def _restricted_to(
         self, policy: ReadPolicy | None, write_policy: WritePolicy | None
     ) -> Statements:
         """Return the entry point for a restricted user."""
