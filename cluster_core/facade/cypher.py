@@ -263,5 +263,7 @@ def _converted(statement: Statement) -> Statement:
 
 
 def _for_client(statements: Statements, database: str, client: ClientInfo | None) -> Statements:
-    policy = client.principal.policy_on(database) if client and client.principal.policies else None
-    return statements if policy is None else statements.restricted_to(policy)
+    if client is None or not (client.principal.policies or client.principal.write_policies):
+        return statements
+    policies = client.principal.policy_on(database), client.principal.write_policy_on(database)
+    return statements.restricted_to(*policies) if any(policies) else statements

@@ -53,7 +53,7 @@ def procedure_of(declared: Declaration, pool: Pool) -> Procedure:
         *declared.defaults,
         batch_body=proxy.pages if is_function else None,
         writes=declared.mode == "write",
-        privilege="read" if declared.mode == "write" else "match",
+        privilege="match",
         is_guard=not is_function,
     )
 

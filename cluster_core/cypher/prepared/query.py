@@ -150,7 +150,7 @@ def _privileges(info: StatementInfo, mode: str) -> set[str]:
     if info.reads_files:
         privileges |= {"access", "load"}
     if info.has_updates:
-        privileges |= {"access", "write"}
+        privileges |= {"access", "change"}
     if mode == "profile" and "match" in privileges:  # its counters include hidden data
         privileges.add("read")
     if mode == "explain":

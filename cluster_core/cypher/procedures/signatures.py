@@ -201,7 +201,7 @@ class Procedure:
         if self.reads_files:
             privileges |= {"access", "load"}
         if self.writes and self.privilege not in _DEFINITIONS:
-            privileges |= {"access", "write"}
+            privileges |= {"access", "change"}
         return privileges
 
     @property

@@ -88,6 +88,27 @@ async def test_a_request_keeps_its_users_and_read_policy_and_is_logged_once(serv
     assert entry.new_lines() == []
 
 
+@pytest.mark.full
+async def test_a_request_keeps_its_write_policy(servers):
+    owner, entry = servers
+    await entry.administer(
+        new_user("bob"),
+        "CREATE ROLE clerk AS COPY OF editor",
+        "DENY READ {salary} ON GRAPH * TO clerk",
+        "DENY DELETE ON GRAPH * TO clerk",
+        "GRANT ROLE clerk TO bob",
+        "CREATE ({name: 'Eve', salary: 1})",
+    )
+    await owner.administer("CREATE ROLE last")
+    owner.client.auth = "bob", PASSWORD
+    for clause, is_allowed in (("SET n = {name: 'Ada'}", True), ("DELETE n", False)):
+        path = f"{await begin(owner.client)}/commit"
+        response = await entry.post("bob", path, statement=f"MATCH (n) {clause}")
+        assert response.is_success == is_allowed
+    stored = await owner.cluster.execute_cypher("MATCH (n) RETURN n.name, n.salary")
+    assert stored.rows == [["Ada", 1]]
+
+
 async def test_a_large_request_passes_between_stopping_servers_in_any_database(servers):
     owner, entry = servers
     await owner.cluster.create_database("shop")

@@ -10,6 +10,7 @@ from cluster_core.errors import Forbidden, RequestError
 from kotoba_server.plugins.process import PluginProcess
 from tests.app.plugins.lab_server import column, lab_server, line_of
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
+from tests.cluster_core.cypher.restricted.pruned_writes import forbidding, writer_of
 
 pytestmark = pytest.mark.slow
 
@@ -139,6 +140,19 @@ async def test_a_plugin_sees_only_what_a_restricted_user_may():
             await column(server, "CALL lab.read('CALL db.cdc.earliest()')", client=client)
         with pytest.raises(RequestError, match="an element from outside this call"):
             await column(server, "MATCH (n) RETURN lab.first_seen(n)", client=client)
+
+
+@pytest.mark.full
+async def test_a_plugin_changes_only_what_a_restricted_user_may():
+    client = writer_of(denying(("read", "nodes", None, "pay")), forbidding(("delete", "nodes")))
+    async with lab_server() as server:
+        await column(server, "CREATE ({id: 1, pay: 2})")
+        replacing = await server.prepare_cypher("CALL lab.write(['MATCH (n) SET n = {id: 3}'])")
+        replacing.program.requirements.authorize(client.principal, "neo4j")
+        await column(server, replacing, client=client)
+        with pytest.raises(Forbidden, match="DELETE on a node"):
+            await column(server, "CALL lab.write(['MATCH (n) DELETE n'])", client=client)
+        assert await column(server, "MATCH (n) RETURN properties(n)") == [{"id": 3, "pay": 2}]
 
 
 @pytest.mark.full

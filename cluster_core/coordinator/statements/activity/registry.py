@@ -181,6 +181,7 @@ class Activity:
     ) -> None:
         self.client: Final = client
         self.database: Final = database
+        self._first_principal: Final = client.principal
         self._policy = client.principal.policy_on(database) if client.principal.policies else None
         self.is_counted = database != SYSTEM_DATABASE  # nobody can read those statistics
         self.tenant: Final = Tenant(database, client.principal.tenant or client.username)
@@ -251,9 +252,14 @@ class Activity:
         return has_privileges and all(principal.may_call(*called) for called in self.calls)
 
     def require_same_policy(self, principal: Principal) -> None:
-        """Terminate the transaction if its readers have another policy than ``principal``."""
-        if self.database != SYSTEM_DATABASE and principal.policy_on(self.database) != self._policy:
+        """Terminate the transaction if its stores have other policies than ``principal``."""
+        first, database = self._first_principal, self.database
+        if principal is first or database == SYSTEM_DATABASE:
+            return
+        if principal.policy_on(database) != self._policy:
             self.terminate("because its read privileges have changed")
+        elif principal.write_policy_on(database) != first.write_policy_on(database):
+            self.terminate("because its write privileges have changed")
 
     def end_statement(
         self, statement: Statement, error: BaseException | None, elapsed_ms: float | None = None

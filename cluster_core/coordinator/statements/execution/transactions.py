@@ -141,8 +141,7 @@ class OpenTransaction:
     async def run(
         self, statement: str | Statement, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
-        if (principal := self._activity.client.principal).policies or self._context.policy:
-            self._activity.require_same_policy(principal)
+        self._activity.require_same_policy(self._activity.client.principal)
         self._require_open()
         isolation = self._isolation
         try:

@@ -93,7 +93,7 @@ class RestrictedReader(SnapshotReader):
         self.forget_originals()
 
     def _keep_originals(self, entities: Iterable[Entity | None]) -> None:
-        for entity in filter(None, entities):
+        for entity in (entity for entity in entities if entity is not None):
             if self._original_values > ORIGINAL_VALUES_MAX:
                 return
             if not self._originals or are_short(entity.properties.values()):
@@ -112,7 +112,7 @@ class RestrictedReader(SnapshotReader):
             ]
             found.update(zip(names, await super().entities(kind, names, sources), strict=True))
             self.release_memory()
-        originals = list(filter(None, found.values()))
+        originals = [original for original in found.values() if original is not None]
         assert len(originals) == len(records), "a snapshot does not change"
         return originals
 

@@ -242,8 +242,8 @@ def test_exactly_the_listed_procedures_have_opted_in():
         (
             SnapshotReader,
             RestrictedReader,
-            """begin release_memory speculate abandon_speculation end_speculation refresh advance
-            restart_tracking prolong point read_through read_log stands make_lasting suspend
+            """release_memory speculate abandon_speculation end_speculation refresh advance
+            prolong point read_through stands make_lasting suspend
             indexes_on ranks""",
         ),
         (

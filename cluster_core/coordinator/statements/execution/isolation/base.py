@@ -98,7 +98,9 @@ class Isolation(ABC):
         if self._scope.is_read_only or self._is_closed:
             return False
         principal = self._activity.client.principal
-        return statement.program.access == "write" or principal.may("write", self._context.database)
+        return statement.program.access == "write" or principal.may(
+            "change", self._context.database
+        )
 
     async def _run_once(self, statement: Statement) -> CypherResult:
         if self._scope.streams and statement.program.access != "write":
