@@ -59,6 +59,10 @@ SUBJECTS: Final = {
     ),
     "Writes": (
         Benchmark(
+            "benchmarks.writes.write_privileges",
+            "How much more do a restricted user's updates cost?",
+        ),
+        Benchmark(
             "benchmarks.writes.point_operations",
             "How fast are single writes and reads, beside etcd?",
         ),
