@@ -69,6 +69,7 @@ nav:
       - operate/users.md
       - operate/privileges.md
       - operate/read-privileges.md
+      - operate/write-privileges.md
       - operate/aliases.md
       - operate/single-sign-on.md
       - operate/identity-providers.md

@@ -19,6 +19,7 @@ from tests.documents import ROOT, blocks_of
         "start/data-model.md",
         "operate/privileges.md",
         "operate/read-privileges.md",
+        "operate/write-privileges.md",
         "use/administration.md",
         "use/algorithms.md",
         "use/cypher.md",
