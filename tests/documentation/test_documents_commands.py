@@ -26,7 +26,7 @@ _OURS: Final = re.compile(
     r"^(?:\$ )?(?:docker compose .*?exec (?:--?[\w-]+ )*node\d |kubectl exec \S+ -- )?"
     r"(kotoba(?:-cluster)? .*)$"
 )
-_UP_TO_A_PIPE: Final = re.compile(r"""(?:"[^"]*"|(?! [|>&]).)*""")
+_UP_TO_A_PIPE: Final = re.compile(r"""(?:"[^"]*"|(?! [|>&]| 2>).)*""")
 
 
 def lines_of(document: Path) -> Iterator[str]:
