@@ -32,6 +32,11 @@ Called: TypeAlias = tuple[str, str]
 _FIRST: Final = ("access", "match", "read", "change", "write")
 _WORDS: Final = {
     **{action: f"{spec.words} ON {spec.target}" for action, spec in ACTIONS.items()},
+    **{
+        action: f"{spec.words} or {ACTIONS[spec.parent].words} ON DATABASE"
+        for action, spec in ACTIONS.items()
+        if action in SCHEMA_CHANGES
+    },
     **dict.fromkeys(("match", "read"), "MATCH {*} ON GRAPH"),
     "change": "WRITE ON GRAPH",
     "load": "LOAD ON ALL DATA or WRITE ON GRAPH",
