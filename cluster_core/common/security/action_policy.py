@@ -44,6 +44,14 @@ class ActionPolicy:
     def denies(self, action: str, name: str = "", database: str = "") -> bool:
         return self._matches(True, action, name, database)
 
+    @cached_property
+    def executes_all(self) -> bool:
+        return all(
+            ("", "") in self._subjects.get((False, action), ())
+            and (True, action) not in self._subjects
+            for action in EXECUTION
+        )
+
     def grants_any(self, action: str) -> bool:
         return (False, action) in self._subjects
 

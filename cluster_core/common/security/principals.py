@@ -125,7 +125,7 @@ class Principal:
 
     def may_call(self, action: str, name: str) -> bool:
         """``action`` is ``execute_procedure`` or ``execute_function``."""
-        return self.is_admin or self.actions.allows(action, name)
+        return self.is_admin or self.actions.executes_all or self.actions.allows(action, name)
 
     def is_denied(self, action: str, database: str) -> bool:
         return not self.is_admin and self.actions.denies(action, database=database)

@@ -90,6 +90,8 @@ class _Executors:
 
     def __init__(self, principals: list[Principal], database: str) -> None:
         self._principals, self._database = principals, database
+        self._order = dict.fromkeys(principal.name for principal in principals)
+        self._holders: dict[frozenset[str], list[Principal]] = {}
 
     @classmethod
     async def of(cls, store: Services, *user: str | None) -> _Executors:
@@ -105,14 +107,14 @@ class _Executors:
         return self._names(needed, action, function.name)
 
     def _names(self, needed: Collection[str], action: str | None, name: str) -> list[str]:
-        allowed = {
-            principal.name
-            for principal in self._principals
-            if all(principal.may(privilege, self._database) for privilege in needed)
-            if action is None or principal.may_call(action, name)
-        }
-        names = dict.fromkeys(principal.name for principal in self._principals)
-        return [name for name in names if name in allowed]
+        if (holders := self._holders.get(frozenset(needed))) is None:
+            holders = self._holders[frozenset(needed)] = [
+                principal
+                for principal in self._principals
+                if all(principal.may(privilege, self._database) for privilege in needed)
+            ]
+        allowed = {holder.name for holder in holders if not action or holder.may_call(action, name)}
+        return [*filter(allowed.__contains__, self._order)]
 
 
 def _mode(procedure: Procedure) -> str:
