@@ -1,6 +1,7 @@
 """Tests the vocabulary of privileges: listings, stored forms, policies and notifications."""
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
@@ -220,3 +221,11 @@ async def test_a_command_without_its_apparent_effect_notifies(node):
         notifications = (await node.execute_cypher(command)).notifications
         found = "\n".join(" ".join(gql_status_of(notification)) for notification in notifications)
         assert re.fullmatch(rf"{expected}\." if expected else "", found), (command, found)
+
+
+async def test_renaming_a_role_notifies_if_tokens_may_name_it(node, monkeypatch):
+    provider = SimpleNamespace(name="oidc_file", value="oidc.conf")
+    monkeypatch.setattr(node.node, "settings", lambda: [provider])
+    for command in ("RENAME ROLE own TO mine", "DROP ROLE mine"):
+        (warning,) = (await node.execute_cypher(command)).notifications
+        assert warning.description.endswith(f"their mapping for: {command.split()[2]}.")
