@@ -153,7 +153,7 @@ async def test_only_bolt_has_neo4js_code_where_it_differs_from_the_type(
             "Property values can only be of primitive types or arrays thereof. Encountered: Map{}.",
         ),
         ("STOP DATABASE neo4j", UNSUPPORTED, "Unsupported administration command"),
-        ("DENY WRITE ON GRAPH * TO reader", UNSUPPORTED, "Unsupported administration command"),
+        ("GRANT STOP ON DATABASE * TO reader", UNSUPPORTED, "Unsupported administration command"),
     ],
 )
 async def test_only_bolt_puts_the_words_of_neo4j_before_a_message(
