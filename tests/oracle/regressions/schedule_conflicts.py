@@ -10,7 +10,8 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from tests.oracle.schedules import COMMIT, ROLLBACK, Begin, Schedule, Trace
+from tests.oracle.regressions.interleavings import IDLE_S
+from tests.oracle.schedules import COMMIT, ROLLBACK, Begin, Idle, Schedule, Trace
 
 __all__ = ["Suspect", "conflict_of"]
 
@@ -82,6 +83,27 @@ def _waits_instead_of_failing(suspect: Suspect) -> bool:
     )
 
 
+def _waits_for_an_idle_holder(suspect: Suspect) -> bool:
+    """The same wait, for a client that then idles until it is preempted, and fails as before.
+
+    Example: that of the previous conflict, with six idle seconds before the commit. When the insert
+    arrives, a server cannot tell the two schedules apart.
+    """
+    if suspect.aspect != "waits" or suspect.subject.ending != suspect.previous.ending:
+        return False
+    steps, results = suspect.schedule.steps, suspect.previous.results
+    failed = {steps[result.step].client for result in results if result.error.endswith(".Outdated")}
+    order = [event.step for event in suspect.subject.events]
+
+    def ends_by_preemption(step: int) -> bool:
+        start = order.index(step)
+        meanwhile = [steps[other] for other in order[start : order.index(step, start + 1)]]
+        return any(client in failed and action == Idle(IDLE_S) for client, action in meanwhile)
+
+    added = set(suspect.subject.waited).difference(suspect.previous.waited)
+    return bool(added) and all(map(ends_by_preemption, added))
+
+
 def _match_waits_for_a_summary(suspect: Suspect) -> bool:
     """A write matches a search that another has ranked or aggregated, but leaves the result as is.
 
@@ -129,6 +151,7 @@ def _scan_passes_a_link(suspect: Suspect) -> bool:
 
 _CONFLICTS: Final[dict[str, Callable[[Suspect], bool]]] = {
     "a wait instead of a failure": _waits_instead_of_failing,
+    "a wait for a holder that idles and fails": _waits_for_an_idle_holder,
     "a match waits for a ranking or an aggregate": _match_waits_for_a_summary,
     "a lock and a scan take turns": _lock_and_scan_take_turns,
     "a scan passes a new relationship": _scan_passes_a_link,

@@ -4,7 +4,7 @@ import pytest
 
 from tests.oracle.cases import Graph
 from tests.oracle.regressions.schedule_conflicts import Suspect, conflict_of
-from tests.oracle.schedules import COMMIT, Begin, Event, Schedule, Step, Trace
+from tests.oracle.schedules import COMMIT, Begin, Event, Idle, Schedule, Step, Trace
 
 SCAN = "MATCH (u:User) WHERE toLower(u.name) = 'u0' SET u.n = 1"
 RANKING = "MATCH (u:User {name: 'u0'}) WITH u ORDER BY u.id LIMIT 1 SET u.n = 1"
@@ -62,3 +62,18 @@ def test_a_missing_wait_is_listed_only_for_a_scan_beside_a_link(held, written, r
 
     assert bool(conflict([])) == is_listed
     assert conflict(["another graph"]) is None
+
+
+@pytest.mark.parametrize(
+    ("idle_s", "error", "is_listed"),
+    [(6, ".Outdated", True), (1, ".Outdated", False), (6, "", False)],
+)
+def test_a_futile_wait_is_listed_only_if_the_holder_idles_and_failed_before(
+    idle_s, error, is_listed
+):
+    actions = Begin(), SCAN, INSERT, Idle(idle_s), COMMIT
+    schedule = Schedule(tuple(map(Step, "aabaa", actions)), Graph(), "")
+    *prompt, end = *map(Event, range(4)), Event(4, error=error)
+    waited = [*prompt[:2], Event(2, waits=True), Event(3), Event(2), end]
+    traces = (Trace(events, []) for events in ([*prompt, Event(4)], [*prompt, end], waited))
+    assert bool(conflict_of(Suspect("waits", schedule, "0.7.0", *traces))) == is_listed
