@@ -18,6 +18,7 @@ from tests.oracle.regressions.overwrites import with_ties_broken
 __all__ = ["Reruns", "Suspect", "conflict_of"]
 
 _STORED: Final = ("graph", "random graph", "counters")
+_ASSIGNED: Final = "properties-set"
 _WITH_TIES: Final = ("rows without an order", "ties", "an unsorted list", "rows of a procedure")
 
 
@@ -27,6 +28,8 @@ class Reruns(NamedTuple):
     on_last_release: Callable[[], Outcome]
     on_subject: Callable[[str], Outcome]
     """Takes a text that replaces the case's statement."""
+    by_event: Callable[[], Outcome]
+    """On the last release, with one statement for each item of the parameter ``events``."""
 
 
 class Suspect(NamedTuple):
@@ -160,6 +163,26 @@ def _counts_as_the_last_release(suspect: Suspect) -> bool:
     )
 
 
+def _ends_a_double_miscount(suspect: Suspect) -> bool:
+    """A release has Neo4j's count only because two differences cancel out.
+
+    Example: ``UNWIND $events … SET x.seen = 1 REMOVE y.seen SET x += {state: 1, seen: null}``.
+    0.7.0 may count a superseded removal too often, which the subject must correct to match 0.5.0
+    elsewhere. No release counts a null for an absent property, as Neo4j does. The subject has the
+    count that 0.7.0 gives for one event after the other.
+    """
+    if not suspect.has("", r"\$events.*\+= "):
+        return False
+    counts = [
+        (answer.counters or {}).get(_ASSIGNED, 0) for answer in suspect.reruns.by_event().answers
+    ]
+    theirs = suspect.neo4j.answers[0].counters or {}
+    expected = suspect.neo4j.graph, theirs | {_ASSIGNED: sum(counts)}
+    return sum(counts) < theirs.get(_ASSIGNED, 0) and all(
+        (run.graph, run.answers[0].counters) == expected for run in suspect.runs
+    )
+
+
 def _counts_only_undone_labels(outcome: Outcome) -> bool:
     counters = outcome.answers[0].counters or {}
     added = counters.get("labels-added")
@@ -175,6 +198,7 @@ _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] 
     "a statement that the last release accepts": (("accepted",), _succeeds_on_the_last_release),
     "undone labels in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
     "an undone creation in iterate": (("counters",), _counts_as_the_last_release),
+    "two miscounts that cancel out": (("counters",), _ends_a_double_miscount),
 }
 """Each with the aspects that it covers."""
 

@@ -22,7 +22,7 @@ def stored(node, **answer):
 def is_excused(case, neo4j, subject, *, last=None, ordered=()):
     """0.5.0 agrees with Neo4j. ``ordered`` has the subject's outcomes without ties."""
     outcomes = cycle(ordered)
-    reruns = Reruns(lambda: last, lambda _: next(outcomes))
+    reruns = Reruns(lambda: last, lambda _: next(outcomes), lambda: last)
     found = judge(case, "0.5.0", neo4j, reruns, [neo4j], subject)
     (verdict,) = {deviation.kind.startswith(CONFLICT) for deviation in found}
     return verdict
@@ -71,3 +71,14 @@ def test_dynamic_cypher_may_begin_to_count_only_undone_labels(others, expected):
     case = single("CALL apoc.cypher.doIt('SET x:A REMOVE y:A', {})")
     counters = {"contains-updates": True, "labels-added": 2, "labels-removed": 2} | others
     assert is_excused(case, stored("n"), [stored("n", counters=counters)]) == expected
+
+
+@pytest.mark.parametrize(
+    ("by_event", "subject", "expected"), [(3, 3, True), (4, 3, False), (3, 2, False), (5, 5, False)]
+)
+def test_a_lower_count_must_be_that_of_one_event_after_the_other(by_event, subject, expected):
+    def counted(count):
+        return stored("n", counters={"properties-set": count})
+
+    case = single("UNWIND $events AS e REMOVE y.seen SET x += e.fields")
+    assert is_excused(case, counted(4), [counted(subject)], last=counted(by_event)) == expected

@@ -84,6 +84,7 @@ def _case_trials(
             reruns = Reruns(
                 cache(partial(next, runs_on[releases[0]](case))),
                 cache(partial(_run_with_text, runs_on[subject], case)),
+                cache(partial(_run_by_event, runs_on[releases[0]], case)),
             )
             for release, runs in zip(releases, shared, strict=True):
                 judge = partial(statement_rules.judge, case, release, neo4j, reruns)
@@ -161,6 +162,13 @@ def _outcomes(database: Database, case: Case) -> Iterator[Outcome]:
 def _run_with_text(runs_of: Callable[[Case], Iterator[Outcome]], case: Case, text: str) -> Outcome:
     (statement,) = case.statements
     return next(runs_of(case._replace(statements=(statement._replace(text=text),))))
+
+
+def _run_by_event(runs_of: Callable[[Case], Iterator[Outcome]], case: Case) -> Outcome:
+    (statement,) = case.statements
+    each = [statement.parameters | {"events": [event]} for event in statement.parameters["events"]]
+    statements = tuple(statement._replace(parameters=parameters) for parameters in each)
+    return next(runs_of(case._replace(statements=statements)))
 
 
 def _repeated(run: Callable, argument: object) -> Iterator:
