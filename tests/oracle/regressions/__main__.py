@@ -23,6 +23,7 @@ from tests.oracle.regressions import (
     operations,
     overwrites,
     repeated_keys,
+    role_scripts,
     trials,
 )
 from tests.oracle.regressions.workloads import workloads
@@ -51,16 +52,20 @@ def main(arguments: list[str] | None = None) -> int:
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
     measured = drawn("workloads", workloads, options.workloads)
     examine = partial(trials.examine, releases, subject, options.cache, options.samples)
-    class_path_of(LTS, with_apoc=True)  # one download for both processes
-    # Neo4j needs about as long for the cases as the other process does for everything else.
-    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+    class_path_of(LTS, with_apoc=True)  # one download for all processes
+    # Schedules mostly wait, so they run beside both halves of the cases.
+    with ProcessPoolExecutor(2, get_context("spawn")) as pool:
         beside = pool.submit(examine, schedules=schedules, workloads=measured)
         trials.ask_neo4j(options.cache, cases)
         second_half = pool.submit(examine, cases=cases[1::2])
         findings = examine(cases=cases[::2])
         findings.update(second_half.result())
+        last = releases[0], trials.RELEASES[releases[0]]
         if subject is None and re.search(options.only, "operations: "):
-            findings.update(operations.examine(releases[0], trials.RELEASES[releases[0]]))
+            findings.update(operations.examine(*last))
+        if subject is None and re.search(options.only, "roles: "):
+            scripts = islice(role_scripts.scripts(random.Random(options.seed)), options.roles)
+            findings.update(role_scripts.examine(*last, [*scripts]))
         findings.update(beside.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"
@@ -86,6 +91,7 @@ def _parser() -> argparse.ArgumentParser:
     option("--merges", type=int, default=100, help="statements that merge repeated keys")
     option("--schedules", type=int, default=150, help="schedules of two or three clients")
     option("--workloads", type=int, default=45, help="statements and batches whose cost counts")
+    option("--roles", type=int, default=50, help="role scripts whose effect is compared")
     option("--only", default="", metavar="REGEX", help="select by topic, as in 'schedules: scan'")
     option("--cache", type=Path, default=CACHE, help="folder of Neo4j's answers")
     option("--samples", type=int, default=1, help="suspects confirmed and shown for each kind")
