@@ -205,7 +205,7 @@ GUARANTEES: Final = {
     ),
     "No denial is lost": Evidence(
         "access/test_denials.py",
-        "test_no_denial_is_lost[drop_and_create]",
+        "test_no_denial_is_lost[drop_and_create-reading]",
         "drops_denials_with_their_database",
     ),
 }

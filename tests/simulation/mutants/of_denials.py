@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
@@ -90,6 +91,13 @@ def mirrors_a_clone_before_its_denials(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mirrors.Mirrors, "_protected", lambda self, listing, primary: listing)
 
 
+def takes_action_rules_for_read_rules(patch: pytest.MonkeyPatch) -> None:
+    """Every rule counts as known to cluster version 12."""
+    needed = Accounts.needed_version.fget
+    capped = property(lambda self: min(needed(self), versions.ROLE_RULES))
+    patch.setattr(Accounts, "needed_version", capped)
+
+
 def _mutant(broken: Break, rule: str, schedule: Any, message: str = "a denial is lost") -> Mutant:
     scenario = Everywhere(schedule, config=denials.CONFIG)
     return Mutant(
@@ -145,6 +153,11 @@ MUTANTS = [
         backs_up_rules_in_an_old_format,
         "a release that would ignore a backup's rules cannot read it",
         denials.back_up_for_an_older_release,
+    ),
+    _mutant(
+        takes_action_rules_for_read_rules,
+        "a release that would ignore a denial of writing cannot read its backup",
+        partial(denials.back_up_for_an_older_release, denied=denials.WRITING),
     ),
     _mutant(
         seals_the_new_fields_of_roles,

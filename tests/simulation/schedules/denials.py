@@ -1,24 +1,25 @@
 """Schedules in which a denial must follow its data through drops, restores and standbys.
 
-The user ``ada`` may read all databases as a ``reader``. Her role ``intern`` denies the salaries in
-``shop``. The invariant: no server that offers a copy of ``shop`` lets her read them.
+The user ``ada`` may read and write all databases as an ``editor``. Her role ``intern`` has a denial
+on ``shop``. The invariant: every server that offers a copy of ``shop`` applies that denial to her.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from hashlib import sha256
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
-from cluster_core.common.versioning.versions import ROLE_RULES
+from cluster_core.common.security.principals import Principal
+from cluster_core.common.versioning.versions import ACTION_RULES, ROLE_RULES
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.jobs.archive.manifests import decode_manifest, encode_manifest
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -34,9 +35,37 @@ from tests.simulation.schedules.upgrades import restart_with
 
 CONFIG: Final = replace(users.FOUNDED, partition_count=1)
 
-_SALARIES: Final = "READ {salary} ON GRAPH shop NODES Employee"
-_DENY: Final = f"DENY {_SALARIES} TO intern"
-_REVOKE: Final = f"REVOKE DENY {_SALARIES} FROM intern"
+
+class Denied(NamedTuple):
+    """A privilege on ``shop``, and the cluster version and backup format that its denial needs."""
+
+    privilege: str
+    version: int
+    backup_format: int
+    applies: Callable[[Principal, str], bool]
+
+    @property
+    def deny(self) -> str:
+        return f"DENY {self.privilege} TO intern"
+
+    @property
+    def revoke(self) -> str:
+        return f"REVOKE DENY {self.privilege} FROM intern"
+
+
+def _hides_salaries(user: Principal, database: str) -> bool:
+    policy = user.policy_on(database)
+    return policy is not None and not policy.nodes.shows_key(["Employee"], "salary")
+
+
+def _limits_writes(user: Principal, database: str) -> bool:
+    return not user.may("write", database)
+
+
+READING: Final = Denied(
+    "READ {salary} ON GRAPH shop NODES Employee", ROLE_RULES, 3, _hides_salaries
+)
+WRITING: Final = Denied("DELETE ON GRAPH shop NODES Employee", ACTION_RULES, 4, _limits_writes)
 
 
 async def _run(site: Site, *statements: str) -> None:
@@ -46,7 +75,7 @@ async def _run(site: Site, *statements: str) -> None:
 
 async def _hire(site: Site) -> None:
     await _run(site, "CREATE ROLE intern")
-    await users.create(site.world.nodes[0], "ada", "reader", "intern")
+    await users.create(site.world.nodes[0], "ada", "editor", "intern")
 
 
 async def _shop(world: World, *statements: str) -> Site:
@@ -57,33 +86,31 @@ async def _shop(world: World, *statements: str) -> Site:
     return site
 
 
-def _count_hiding(world: World, database: str) -> int:
+def _count_denying(world: World, denied: Denied, database: str) -> int:
     """Check the invariant, and return the number of servers at which it applies."""
     count = 0
     for server in filter(None, (node.founded for node in world.nodes)):
         info = server.database_catalog.find(database)
         ada = server.credentials.principals(may_be_old=True).of_user("ada")
         if ada and info and info.state == "online":
-            policy = ada.policy_on(database)
-            is_hidden = policy and not policy.nodes.shows_key(["Employee"], "salary")
-            assert is_hidden, f"a denial is lost in {database}"
+            assert denied.applies(ada, database), f"a denial is lost in {database}"
             count += 1
     return count
 
 
-async def _stays_hidden(world: World, database: str = "shop") -> None:
+async def _stays_denied(world: World, denied: Denied, database: str = "shop") -> None:
     """Check the invariant every two milliseconds, until all servers offer ``database``."""
     for _ in range(20_000):
-        if _count_hiding(world, database) == len(world.nodes):
+        if _count_denying(world, denied, database) == len(world.nodes):
             return
         await asyncio.sleep(0.002)
     raise AssertionError(f"{database} does not open")
 
 
-async def _restore(site: Site, database: str = "neo4j", **how: Any) -> str:
+async def _restore(site: Site, denied: Denied, database: str = "neo4j", **how: Any) -> str:
     """Restore a copy of ``shop`` or the whole cluster, and return the notes."""
     await site.restore(database, **how)
-    await _stays_hidden(site.world, "shop" if database == "neo4j" else database)
+    await _stays_denied(site.world, denied, "shop" if database == "neo4j" else database)
     return "\n".join(note.message for note in (await site.restored(database)).notes)
 
 
@@ -96,8 +123,8 @@ async def _require_refused(request: Awaitable[Any], cause: str) -> None:
     assert cause in detail, f"not refused for `{cause}`: {detail}"
 
 
-def _use_previous_release(world: World) -> None:
-    world.nodes[-1].protocols = Protocols(SPOKEN.oldest, ROLE_RULES - 1)
+def _use_previous_release(world: World, denied: Denied) -> None:
+    world.nodes[-1].protocols = Protocols(SPOKEN.oldest, denied.version - 1)
 
 
 async def _newest_manifest(site: Site) -> bytes:
@@ -105,102 +132,103 @@ async def _newest_manifest(site: Site) -> bytes:
     return encode_manifest((await BackupRepository(site.target).chain(None, None)).backups[-1])
 
 
-async def drop_and_create(world: World) -> None:
-    site = await _shop(world, _DENY, "GRANT TRAVERSE ON GRAPH shop TO intern")
+async def drop_and_create(world: World, denied: Denied = READING) -> None:
+    site = await _shop(world, denied.deny, "GRANT TRAVERSE ON GRAPH shop TO intern")
     await _run(site, "CREATE OR REPLACE DATABASE shop")
-    await _stays_hidden(world)
+    await _stays_denied(world, denied)
     assert await site.execute("neo4j", "SHOW ROLE intern PRIVILEGES YIELD access") == [["DENIED"]]
 
 
-async def clone_an_earlier_backup(world: World) -> None:
+async def clone_an_earlier_backup(world: World, denied: Denied = READING) -> None:
     """The denial is newer than the backup, and even than the request to restore it."""
     site = await _shop(world)
     await site.back_up()
     await site.restore("copy", source_database="shop")
-    await _run(site, _DENY)
-    await _stays_hidden(world, "copy")
+    await _run(site, denied.deny)
+    await _stays_denied(world, denied, "copy")
 
 
-async def clone_a_live_database(world: World) -> None:
+async def clone_a_live_database(world: World, denied: Denied = READING) -> None:
     """The denial exists only when the clone begins, or only when it opens."""
-    site = await _shop(world, _DENY)
-    for name, change in ("first", _REVOKE), ("second", _DENY):
+    site = await _shop(world, denied.deny)
+    for name, change in ("first", denied.revoke), ("second", denied.deny):
         await site.clone("shop", name)
         await _run(site, change)
-        await _stays_hidden(world, name)
+        await _stays_denied(world, denied, name)
 
 
-async def restore_elsewhere_under_another_name(world: World) -> None:
+async def restore_elsewhere_under_another_name(world: World, denied: Denied = READING) -> None:
     """Only the backup has the denial, which is on the home graph."""
     site = await _shop(
         world,
         "ALTER USER ada SET HOME DATABASE shop",
         "CREATE ROLE guest",
-        "DENY READ {salary} ON HOME GRAPH NODES Employee TO intern",
+        denied.deny.replace("GRAPH shop", "HOME GRAPH"),
         "DENY TRAVERSE ON GRAPH * TO guest",
     )
     await site.back_up()
     site = await site.lose_everything()
     await _hire(site)
-    notes = await _restore(site, "copy", source_database="shop")
+    notes = await _restore(site, denied, "copy", source_database="shop")
     assert "GRAPH `copy` NODE Employee of the role intern is added" in notes
     assert "of the role guest is not restored" in notes
 
 
-async def restore_over_namesakes(world: World) -> None:
-    site = await _shop(world, _DENY)
+async def restore_over_namesakes(world: World, denied: Denied = READING) -> None:
+    site = await _shop(world, denied.deny)
     await site.back_up()
     site = await site.lose_everything()
     await _hire(site)
     await _run(site, "REVOKE ROLE intern FROM ada")
     await _require_refused(site.restore(with_keys=True), "lacks the role intern")
     await _run(site, "GRANT ROLE intern TO ada")
-    await _restore(site, with_keys=True)
+    await _restore(site, denied, with_keys=True)
 
 
-async def restore_all_rules(world: World) -> None:
+async def restore_all_rules(world: World, denied: Denied = READING) -> None:
     site = await _shop(
         world,
-        _DENY,
+        denied.deny,
         "GRANT IMPERSONATE (ada) ON DBMS TO admin",
         "GRANT TRAVERSE ON GRAPH * NODES Item TO intern",
-        "REVOKE WRITE ON GRAPH * FROM editor",
-        f"DENY {_SALARIES} TO editor",
+        "REVOKE WRITE ON GRAPH * FROM publisher",
+        f"DENY {denied.privilege} TO editor",
     )
     privileges = await site.execute("neo4j", "SHOW PRIVILEGES")
     await site.back_up()
     site = await site.lose_everything()
-    await _restore(site, with_keys=True)
+    await _restore(site, denied, with_keys=True)
     assert await site.execute("neo4j", "SHOW PRIVILEGES") == privileges
 
 
-async def restore_a_moment_before_the_denial(world: World) -> None:
+async def restore_a_moment_before_the_denial(world: World, denied: Denied = READING) -> None:
     site = await _shop(world)
     moment = decode_manifest(await _newest_manifest(site)).span.upto
-    await _run(site, _DENY)
+    await _run(site, denied.deny)
     await site.back_up()
     site = await site.lose_everything()
-    assert "intern is added" in await _restore(site, with_keys=True, as_of=moment)
+    assert "intern is added" in await _restore(site, denied, with_keys=True, as_of=moment)
 
 
-async def restore_into_an_older_cluster(world: World) -> None:
-    site = await _shop(world, _DENY)
+async def restore_into_an_older_cluster(world: World, denied: Denied = READING) -> None:
+    site = await _shop(world, denied.deny)
     await site.back_up()
-    _use_previous_release(world)
+    _use_previous_release(world, denied)
     site = await site.lose_everything()
     await _hire(site)
     await _run(
         site, "GRANT MATCH {*} ON GRAPH a TO intern", "REVOKE MATCH {*} ON GRAPH a FROM intern"
     )
-    cause = f"needs cluster version {ROLE_RULES}"
-    await _require_refused(_run(site, _DENY), cause)
-    await _require_refused(_run(site, "GRANT IMPERSONATE (*) ON DBMS TO intern"), cause)
+    cause = f"needs cluster version {denied.version}"
+    await _require_refused(_run(site, denied.deny), cause)
+    verb = "GRANT" if denied is READING else "DENY"
+    await _require_refused(_run(site, f"{verb} IMPERSONATE (*) ON DBMS TO intern"), cause)
     await _require_refused(site.restore("copy", source_database="shop"), cause)
     for with_keys in (True, False):
         await _require_refused(site.restore(with_keys=with_keys), cause)
 
 
-async def back_up_for_an_older_release(world: World) -> None:
+async def back_up_for_an_older_release(world: World, denied: Denied = READING) -> None:
     """That release reads the formats 1 and 2, and only the first two fields of a role."""
     site = await Site(world).start()
     await _hire(site)
@@ -209,48 +237,48 @@ async def back_up_for_an_older_release(world: World) -> None:
     known = [[user[:6] for user in stored_users], [role[:2] for role in roles], keys]
     seal = sha256(msgspec.json.encode(known)).hexdigest()
     assert (fields["format"], fields["accounts_sha256"]) == (1, seal), "an old seal has changed"
-    for statement in (_DENY, _REVOKE):  # the history still has a revoked denial
+    for statement in (denied.deny, denied.revoke):  # the history still has a revoked denial
         await _run(site, statement)
-        assert json.loads(await _newest_manifest(site))["format"] > 2, (
+        assert json.loads(await _newest_manifest(site))["format"] == denied.backup_format, (
             "a denial is lost in an older release"
         )
 
 
-async def clone_while_the_standby_is_stalled(pair: Pair) -> None:
+async def clone_while_the_standby_is_stalled(pair: Pair, denied: Denied = READING) -> None:
     """The standby could copy the clone, but gets no window of ``neo4j``, and so no new denial."""
-    site = await _shop(pair.first, _DENY)
+    site = await _shop(pair.first, denied.deny)
     await site.back_up()
     await settle(pair.second)
     await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
-    await _stays_hidden(pair.second)
+    await _stays_denied(pair.second, denied)
 
     async def stall(*_: Any) -> bool:
         raise Unavailable("stalled")
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(WindowPuller, "step", stall)
-        await _restore(site, "copy", source_database="shop")
+        await _restore(site, denied, "copy", source_database="shop")
         await asyncio.sleep(5)
-        assert _count_hiding(pair.second, "copy") == 0
-    await _stays_hidden(pair.second, "copy")
+        assert _count_denying(pair.second, denied, "copy") == 0
+    await _stays_denied(pair.second, denied, "copy")
 
 
-async def follow_upgrade_and_switch(pair: Pair) -> None:
+async def follow_upgrade_and_switch(pair: Pair, denied: Denied = READING) -> None:
     """An older standby is refused while a denial exists, and takes over after its upgrade."""
     primary, standby = pair.first, pair.second
-    site = await _shop(primary, _DENY)
-    _use_previous_release(standby)
+    site = await _shop(primary, denied.deny)
+    _use_previous_release(standby, denied)
     await settle(standby)
 
     def follow() -> Awaitable[Any]:
         return standby.nodes[0].ask(lambda cluster: cluster.follow(pair.to_first.addresses[0]))
 
     await _require_refused(follow(), "would ignore")
-    await _run(site, _REVOKE)
+    await _run(site, denied.revoke)
     await follow()
     await caught_up(primary, standby)
     await asyncio.sleep(3)
-    await _run(site, _DENY)
+    await _run(site, denied.deny)
     await site.execute("shop", "CREATE (:Employee {salary: 2})")
     await standby.until(
         lambda: "would ignore" in standby_state_of(standby).problem, 30, "it is refused"
@@ -270,4 +298,4 @@ async def follow_upgrade_and_switch(pair: Pair) -> None:
     await come_to(primary, "following")
     await caught_up(standby, primary)
     for world in (primary, standby):
-        await _stays_hidden(world)
+        await _stays_denied(world, denied)

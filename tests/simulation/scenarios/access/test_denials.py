@@ -1,12 +1,21 @@
 """Tests on three servers that denials survive drops, backups, restores and switchovers."""
 
+from functools import partial
+
 import pytest
 
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import denials
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize(
+        "denied",
+        [denials.READING, pytest.param(denials.WRITING, marks=pytest.mark.full)],
+        ids=["reading", "writing"],
+    ),
+]
 
 
 @pytest.mark.parametrize(
@@ -23,15 +32,17 @@ pytestmark = pytest.mark.slow
         denials.back_up_for_an_older_release,
     ],
 )
-def test_no_denial_is_lost(schedule):
-    play(0, schedule, config=denials.CONFIG)
+def test_no_denial_is_lost(schedule, denied):
+    play(0, partial(schedule, denied=denied), config=denials.CONFIG)
 
 
 @pytest.mark.full
-def test_a_standby_opens_a_clone_only_with_its_denials():
-    play(0, in_pair(denials.clone_while_the_standby_is_stalled), config=denials.CONFIG)
+def test_a_standby_opens_a_clone_only_with_its_denials(denied):
+    schedule = partial(denials.clone_while_the_standby_is_stalled, denied=denied)
+    play(0, in_pair(schedule), config=denials.CONFIG)
 
 
 @pytest.mark.full
-def test_only_a_standby_that_knows_denials_follows_and_takes_over():
-    play(0, in_pair(denials.follow_upgrade_and_switch), config=denials.CONFIG)
+def test_only_a_standby_that_knows_denials_follows_and_takes_over(denied):
+    schedule = partial(denials.follow_upgrade_and_switch, denied=denied)
+    play(0, in_pair(schedule), config=denials.CONFIG)
