@@ -76,7 +76,8 @@ def test_every_case_is_in_the_full_tier_and_every_other_one_is_in_the_gate(tmp_p
         file for file in files if file.endswith(("/test_access.py", "/test_origin_checks.py"))
     }
     assert len(access) == 2
-    assert {*GATE_PROCESS_TESTS, *access} <= gate_files
+    assert access <= gate_files
+    assert all(any(case.startswith(name) for case in gate) for name in GATE_PROCESS_TESTS)
     assert not [case for case in cases.keys() - gate if case.startswith(tuple(access))]
 
 
