@@ -81,7 +81,7 @@ async def _stored_links(
     reader: SnapshotReader, changes: WriteBuffer, nodes: list[EntityId], first: int
 ) -> AsyncGenerator[Links, None]:
     hop = Hop(direction="both", labelled=True)
-    async for links in reader.unfiltered.adjacent(nodes, hop, first):
+    async for links in reader.unfiltered_adjacent(nodes, hop, first):
         if (left := changes.without_deleted(links)).edges:
             yield left
 

@@ -73,13 +73,6 @@ class RestrictedReader(SnapshotReader):
 
     # For writers.
 
-    @property
-    def unfiltered(self) -> SnapshotReader:
-        """It shares all attributes, so it follows this reader to each new snapshot and read set."""
-        reader = object.__new__(SnapshotReader)
-        reader.__dict__ = self.__dict__
-        return reader
-
     @cached_property
     def _originals(self) -> dict[Digest, Entity]:
         return {}
@@ -223,9 +216,6 @@ class RestrictedReader(SnapshotReader):
             owners = await self.entities(VERTEX, chunk, chunk)
             visible.update(owner.digest for owner in owners if owner and _has_key(owner, index))
         return [digest if digest in visible else None for digest in digests]
-
-    async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
-        raise AssertionError("constraints need the unfiltered reader")
 
     # Entities.
 

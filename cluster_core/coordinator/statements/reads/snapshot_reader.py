@@ -204,11 +204,6 @@ class SnapshotReader:
     def key_memo(self) -> KeyMemo:
         return KeyMemo()
 
-    @property
-    def unfiltered(self) -> SnapshotReader:
-        """The reader of the same snapshot and read set that hides nothing."""
-        return self
-
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
@@ -637,6 +632,12 @@ class SnapshotReader:
         found = await edges_between(gather, pairs, label, batched=batched)
         self._require_whole(gather)
         return found
+
+    # For constraints, deletions and commits. Like `peek_owners`, these ignore a read policy, so
+    # their results must not reach a client.
+
+    unfiltered_entities = entities
+    unfiltered_adjacent = adjacent
 
 
 async def _examining(read: Awaitable[R], gather: _StatementGather, tally: ScanTally) -> R:

@@ -94,7 +94,7 @@ class EdgeUniqueness:
             list(map(id_of, owners.values())),
             [it[ID_BYTES:] for it in owners.values()],
         )
-        stored = await self._snapshot_reader.entities(EDGE, names, sources)
+        stored = await self._snapshot_reader.unfiltered_entities(EDGE, names, sources)
         for (key, owner), record in zip(owners.items(), stored, strict=True):
             if isinstance(record, Edge) and key in self._current_keys(owner, record, indexes):
                 duplicates.append((key, record.digest))

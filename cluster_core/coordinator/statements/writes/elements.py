@@ -297,7 +297,7 @@ class Elements:
             self.weigh_properties(properties)
             await self._weighing.yield_if_used_up()
 
-    async def load(self, elements: Iterable[Element]) -> None:
+    async def load(self, elements: Iterable[Element], *, unfiltered: bool = False) -> None:
         """Load the unloaded elements. A deleted element gets its last record."""
         nodes: dict[bytes, list[Element]] = {}
         relationships: dict[bytes, list[Element]] = {}
@@ -309,15 +309,15 @@ class Elements:
                     else:
                         relationships.setdefault(identity_of(one), []).append(one)
         if nodes:
-            await self._load(VERTEX, nodes)
+            await self._load(VERTEX, nodes, unfiltered)
         if relationships:
-            await self._load(EDGE, relationships)
+            await self._load(EDGE, relationships, unfiltered)
 
-    async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
+    async def _load(self, kind: int, unread: dict[bytes, list[Element]], unfiltered: bool) -> None:
         ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]
-        found = zip(
-            unread.values(), await self._snapshot_reader.entities(kind, ids, sources), strict=True
-        )
+        reader = self._snapshot_reader
+        read = reader.unfiltered_entities if unfiltered else reader.entities
+        found = zip(unread.values(), await read(kind, ids, sources), strict=True)
         async for some in in_slices(found, CHUNK):
             loaded = []
             for same, entity in some:

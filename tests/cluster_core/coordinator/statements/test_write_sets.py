@@ -274,6 +274,7 @@ def loaded_edges(monkeypatch):
         return await entities(self, kind, names, *rest)
 
     monkeypatch.setattr(SnapshotReader, "entities", recording)
+    monkeypatch.setattr(SnapshotReader, "unfiltered_entities", recording)
     return loaded
 
 

@@ -2,10 +2,13 @@
 
 import inspect
 import math
+import re
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
+import cluster_core
 from cluster_core.columns.reads.restricted import RestrictedView
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
@@ -244,7 +247,7 @@ def test_exactly_the_listed_procedures_have_opted_in():
             RestrictedReader,
             """release_memory speculate abandon_speculation end_speculation refresh advance
             prolong point read_through stands make_lasting suspend
-            indexes_on ranks""",
+            indexes_on ranks peek_owners unfiltered_entities unfiltered_adjacent""",
         ),
         (
             GraphView,
@@ -257,7 +260,16 @@ def test_exactly_the_listed_procedures_have_opted_in():
     ids=["store", "cache"],
 )
 def test_a_new_way_to_read_must_apply_the_policy(plain, restricting, harmless):
-    """The harmless methods return no data, or only by way of the others."""
+    """The harmless methods return no data, only by way of the others, or only to a commit."""
     methods = {name for name, member in vars(plain).items() if inspect.isfunction(member)}
     inherited = {name for name in methods - vars(restricting).keys() if name[0] != "_"}
     assert inherited == set(harmless.split())
+
+
+def test_only_constraints_deletions_and_commits_read_past_the_policy():
+    call = re.compile(r"\.(peek_owners|unfiltered_\w+)|unfiltered=")
+    sources = Path(cluster_core.__file__).parent.rglob("*.py")
+    assert {path.stem for path in sources if call.search(path.read_text("utf-8"))} == {
+        *("uniqueness", "edge_uniqueness", "restricted_deletion"),
+        *("statement_snapshots", "writes", "elements"),
+    }

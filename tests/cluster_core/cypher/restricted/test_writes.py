@@ -97,7 +97,7 @@ def _unkeyed_policy(statements, *arguments, keyed=Statements._keyed):
 async def _masked_bases(store, require=SnapshotStore.require_same_bases):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store.changes, "unmasked", store.changes.touched)
-        patch.setattr(RestrictedReader, "unfiltered", property(lambda reader: reader))
+        patch.setattr(RestrictedReader, "unfiltered_entities", RestrictedReader.entities)
         await require(store)
 
 

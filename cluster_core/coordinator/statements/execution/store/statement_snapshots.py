@@ -65,7 +65,7 @@ class StoreSnapshots(StoreWrites):
         async for elements in in_slices(older, CHUNK):
             for kind, of_kind in _by_kind(elements):
                 names, sources = [element.id for element in of_kind], list(map(_source_of, of_kind))
-                current = await self.snapshot_reader.unfiltered.entities(kind, names, sources)
+                current = await self.snapshot_reader.unfiltered_entities(kind, names, sources)
                 self.snapshot_reader.release_memory()
                 for element, entity in zip(of_kind, current, strict=True):
                     assert element.record is not None
@@ -85,7 +85,7 @@ class StoreSnapshots(StoreWrites):
             if not is_new(end)
         }
         async for names in in_slices(ends, CHUNK):
-            if not all(await self.snapshot_reader.unfiltered.entities(VERTEX, names, names)):
+            if not all(await self.snapshot_reader.unfiltered_entities(VERTEX, names, names)):
                 raise changed("deleted an end of a new relationship")
             self.snapshot_reader.release_memory()
 

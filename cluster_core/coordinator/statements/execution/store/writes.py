@@ -13,7 +13,6 @@ from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuf
 from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
-from cluster_core.coordinator.statements.writes.elements import Elements
 from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
 from cluster_core.coordinator.statements.writes.redaction import redact
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
@@ -81,12 +80,9 @@ class StoreWrites(StoreReads):
         await self._deletion.delete(elements, detach=detach)
 
     async def load_deletions(self) -> None:
-        """Load the deleted relationships whose CIDs the operations of a commit need."""
-        elements = self._elements
-        if self.changes.is_masked:  # they may be hidden by now
-            reader = self.snapshot_reader.unfiltered
-            elements = Elements(reader, self._context.limits, self.account, kept=True)
-        await elements.load(self.cids.unread_deletions())
+        """Load the deleted relationships whose CIDs the operations of a commit need. They may be
+        hidden by now."""
+        await self._elements.load(self.cids.unread_deletions(), unfiltered=True)
 
     def redact(self, error: KotobaError) -> None:
         """Remove from a constraint's ``error`` what may be hidden from the user."""
@@ -102,9 +98,7 @@ class StoreWrites(StoreReads):
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
         catalog = self._context.indexes
-        return EdgeUniqueness(
-            self.snapshot_reader.unfiltered, self.changes, catalog, self.digest_of
-        )
+        return EdgeUniqueness(self.snapshot_reader, self.changes, catalog, self.digest_of)
 
     async def finish(self) -> Counters:
         """End a statement and count its changes. Raises StillConnected or a constraint's error."""
@@ -123,7 +117,7 @@ class StoreWrites(StoreReads):
 
     async def _check_constraints(self) -> None:
         reader, catalog, changed = (
-            self.snapshot_reader.unfiltered,
+            self.snapshot_reader,
             self._context.indexes,
             self.changes.changed(since_start=self._checks is None),
         )
