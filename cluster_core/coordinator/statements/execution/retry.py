@@ -373,6 +373,8 @@ class RetryLoop:
                     continue
                 has_long_lists = error.needs_wider_reads
                 if error.has_other_indexes:
+                    if store.changes.rewritten:
+                        raise  # operations skip an unchanged element, which would confirm a guess
                     if not store.snapshot_reader.is_lasting and any(store.cids.unread_deletions()):
                         raise  # loading them could restart the statement, so run it again
                     item = await as_operations(store)

@@ -144,6 +144,24 @@ async def a_guess_is_never_confirmed(office):
     await office.refused(Forbidden, f"{ADA} REMOVE a:Employee REMOVE a.salary")
 
 
+@trap()
+async def a_stale_catalog_confirms_no_guess(office):
+    """A leader refuses a write set that lacks a new index, and operations skip an empty update."""
+    build = write_sets.WriteSetBuilder
+    stale = [office.node.node.default.statements._context.indexes.cache().maintained()]
+
+    def first_stale(timestamp, *arguments, **options):
+        indexes = stale.pop() if stale else arguments[:2]
+        return build(timestamp, *indexes, *arguments[2:], **options)
+
+    await office.admin("CREATE INDEX FOR (n:Person) ON (n.salary)", "CALL db.awaitIndexes()")
+    [[before]] = await office.admin(f"{ADA} RETURN a")
+    with patch.object(write_sets, "WriteSetBuilder", first_stale):
+        await office.clerk(f"{ADA} SET a.salary = 7001")
+    [[after]] = await office.admin(f"{ADA} RETURN a")
+    assert after.record.updated_at > before.record.updated_at
+
+
 @trap(MODES[1:])
 async def new_labels_mask_from_the_next_statement(office):
     async with session(office.node, office.mode, office.client) as run:
