@@ -163,6 +163,14 @@ class ElementPolicy:
         granted, denied = self._read.get(key, self._read[None])
         return self._for_matches(Scope(granted, denied - self._traverse.denied), searched)
 
+    def matches_hiding(self, searched: tuple[str, ...], key: str) -> list[tuple[str, ...]]:
+        """Return the names of searches that cover the visible matches whose ``key`` is hidden."""
+        granted, hiding = self._read.get(key, self._read[None])
+        if granted.isdisjoint((None, *searched)):
+            hiding |= self._traverse.granted - granted
+        narrowed = ({name, *searched} for name in hiding - self._traverse.denied)
+        return sorted({tuple(sorted(filter(None, names))) for names in narrowed})
+
     def _for_matches(self, scope: Scope, searched: Collection[str]) -> bool | None:
         if self._has_one_name and searched:
             return scope.allows(searched)

@@ -3,6 +3,9 @@
 Partitions know nothing of policies, so their results are filtered and masked here. They would also
 test and sort by hidden values. A condition is therefore relaxed until no hidden value can exclude a
 match, and tested again on the masked record. Plans and operators need not know about any of this.
+
+A read set must not depend on a hidden value of a visible element. A writer could otherwise search
+for a guess, change that element in a second transaction, and see whether the first one conflicts.
 """
 
 from __future__ import annotations
@@ -21,7 +24,11 @@ from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Digest, EntityId, Name, Timestamp, id_of
 from cluster_core.coordinator.statements.reads.latest_labels import LatestLabels
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
-from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.coordinator.statements.reads.snapshot_reader import (
+    KINDS,
+    PAGE_MAX,
+    SnapshotReader,
+)
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.store import Links, Search
 from cluster_core.graph.indexes.definitions import IndexDefinition
@@ -133,8 +140,15 @@ class RestrictedReader(SnapshotReader):
             search = Search("nodes" if searched.kind == VERTEX else "edges", searched.labels)
             log.searches[place] = (
                 searched,
-                where and _relaxed(where, partial(self._shows_key, search)),
+                where and _relaxed(where, partial(self._track_key, tracker, search)),
             )
+
+    def _track_key(self, tracker: ReadTracker | None, search: Search, key: str) -> bool | None:
+        """Return :meth:`_shows_key`. If only some matches hide it, track them for any value."""
+        if (is_shown := self._shows_key(search, key)) is None and tracker is not None:
+            for names in self.policy.of(search.of).matches_hiding(search.labels, key):
+                tracker.search(KINDS[search.of], names, None)
+        return is_shown
 
     # Scans.
 
@@ -157,12 +171,17 @@ class RestrictedReader(SnapshotReader):
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncIterator[list[Entity]]:
         where = search.where or _TRUE
-        pushed = _relaxed(where, partial(self._shows_key, search))
+        pushed = _relaxed(where, partial(self._track_key, self.read_tracker, search))
         if pushed == _FALSE or self.policy.of(search.of).shows_matches(search.labels) is False:
             return
         holds, relaxed = compile_where(where), None if pushed == _TRUE else pushed
         async for page in super().pages(search._replace(where=relaxed), first, order):
-            visible = await self._visible(page)
+            candidates = page
+            if search.of == "edges" and search.where and not search.labels:
+                # Their ends enter the read set, so drop those that match only by a hidden value.
+                edges = self.policy.edges
+                candidates = [edge for edge in page if holds(masked(edge, edges).properties)]
+            visible = await self._visible(candidates)
             matches = [found for found in visible if found and holds(found.properties)]
             await self._charge(len(matches))
             yield matches
@@ -202,8 +221,12 @@ class RestrictedReader(SnapshotReader):
     async def owners(
         self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]
     ) -> list[Vertex]:
+        if self._hides_keys_of(index):
+            return []
         loaded = await super().owners(index, wanted)  # by `entities`, and so masked
-        return [owner for owner in loaded if _has_key(owner, index)]
+        if len(owners := [owner for owner in loaded if _has_key(owner, index)]) < len(wanted):
+            self._track_miss(index)
+        return owners
 
     async def owner_digests(
         self,
@@ -211,11 +234,23 @@ class RestrictedReader(SnapshotReader):
         columns: Sequence[Sequence[Value]],
         known: dict[UniqueKey, Digest | None],
     ) -> list[Digest | None]:
+        if self._hides_keys_of(index):
+            return [None] * len(columns[0])
         digests, visible = await super().owner_digests(index, columns, known), set[Digest]()
         for chunk in in_chunks(dict.fromkeys(filter(None, digests)), RECORDS_AT_A_TIME):
             owners = await self.entities(VERTEX, chunk, chunk)
             visible.update(owner.digest for owner in owners if owner and _has_key(owner, index))
+        if not visible.issuperset(digests):
+            self._track_miss(index)
         return [digest if digest in visible else None for digest in digests]
+
+    def _hides_keys_of(self, index: IndexDefinition) -> bool:
+        shows_key = self.policy.nodes.shows_key_of_matches
+        return any(shows_key((index.label,), key) is False for key in index.unique)
+
+    def _track_miss(self, index: IndexDefinition) -> None:
+        for key in index.unique:
+            self._track_key(self.read_tracker, Search("nodes", (index.label,)), key)
 
     # Entities.
 

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from cluster_core.common.security.read_policy import ElementPolicy
 from cluster_core.coordinator.statements.execution import restricted_deletion
 from cluster_core.coordinator.statements.execution.restricted_deletion import RestrictedDeletion
 from cluster_core.coordinator.statements.execution.statements import Statements
@@ -163,6 +164,13 @@ MUTANTS = {
     },
     traps.cached_reads_depend_on_what_is_hidden: {
         "cached reads are not widened": _inherited(RestrictedReader, "read_log"),
+    },
+    traps.a_conflict_confirms_no_searched_value: {
+        "a search conflicts by hidden values": (ElementPolicy, "matches_hiding", lambda *_: []),
+    },
+    traps.a_conflict_confirms_no_unique_key: {
+        "a hidden key is looked up": (RestrictedReader, "_hides_keys_of", lambda *_: False),
+        "a miss tracks only the owner": (RestrictedReader, "_track_miss", lambda *_: None),
     },
 }
 

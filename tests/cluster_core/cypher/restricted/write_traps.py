@@ -9,6 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
+from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
 from cluster_core.coordinator.statements.execution import write_sets
 from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder
 from cluster_core.coordinator.statements.execution.store import cache_access
@@ -399,3 +400,52 @@ async def no_leader_runs_its_conditions_on_hidden_values(office):
     await transaction.run(read := await office.node.prepare_cypher("MATCH (n {pin: 1}) RETURN n"))
     assert PrecisionLockBuilder().build(transaction._isolation.store, [read]).statements is None
     transaction.rollback()
+
+
+async def _conflicts_after_guesses(office, read, change):
+    """Return the outcomes for a right and a wrong guess. The clerk makes ``change`` itself."""
+    outcomes = set()
+    for guess in (7001, 7000):
+        transaction = office.begin()
+        await transaction.run(read, {"guess": guess})
+        await transaction.run("SHOW DATABASES")  # so that no replay absorbs a conflict
+        await office.clerk(change)
+        await transaction.run("CREATE (:Report)")
+        outcomes.add(await _has_committed(transaction))
+    return outcomes
+
+
+@trap(["serializable"])
+async def a_conflict_confirms_no_searched_value(office):
+    read, change = "MATCH (n:Person {salary: $guess}) RETURN n.x", f"{ADA} SET a.x = rand()"
+    assert await _conflicts_after_guesses(office, read, change) == {False}
+    assert await _conflicts_after_guesses(office, read, f"{BOB} SET b.x = rand()") == {True}
+    grants = [("traverse", "nodes"), ("read", "nodes", "Public"), ("read", "nodes", None, "name")]
+    office.client = writer_of(ReadPolicy(frozenset(ReadRule(False, *rule) for rule in grants)))
+    assert await _conflicts_after_guesses(office, read, change) == {False}
+    with cheap_cache():
+        assert await _conflicts_after_guesses(office, read, change) == {False}
+
+
+@trap(["serializable"])
+async def a_conflict_confirms_no_value_of_a_relationship(office):
+    office.client = writer_of(
+        denying(("read", "edges", "KNOWS", "pin"), ("traverse", "nodes", "Audit"))
+    )
+    await office.admin("MATCH ()-[r]->() SET r.pin = 7001")
+    read = "MATCH (n)-[r {pin: $guess}]->() RETURN n.x"
+    for change in (f"{ADA} SET a.x = rand()", "MATCH ()-[r]->() SET r.x = rand()"):
+        assert len(await _conflicts_after_guesses(office, read, change)) == 1
+
+
+@trap(["serializable"])
+async def a_conflict_confirms_no_unique_key(office):
+    for label, commits in (("Employee", True), ("Person", False)):
+        await office.admin(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.salary IS UNIQUE")
+        for read in (
+            f"MATCH (n:{label} {{salary: $guess}}) RETURN n.x",
+            f"""UNWIND range($guess - 40, $guess) AS salary
+            MATCH (n:{label} {{salary: salary}}) SET n.y = n.x""",
+        ):
+            outcomes = await _conflicts_after_guesses(office, read, f"{ADA} SET a.x = rand()")
+            assert outcomes == {commits}
