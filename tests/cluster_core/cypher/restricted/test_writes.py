@@ -4,24 +4,31 @@
 """
 
 import sys
+from dataclasses import replace
 from random import Random
 
 import pytest
 
+from cluster_core.catalog.access import effective
 from cluster_core.common.security.read_policy import ElementPolicy
-from cluster_core.coordinator.statements.execution import restricted_deletion
+from cluster_core.common.types import id_of
+from cluster_core.coordinator.statements.execution import precision, restricted_deletion
 from cluster_core.coordinator.statements.execution.restricted_deletion import RestrictedDeletion
 from cluster_core.coordinator.statements.execution.statements import Statements
 from cluster_core.coordinator.statements.execution.store import base
 from cluster_core.coordinator.statements.execution.store.snapshot_store import SnapshotStore
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
+from cluster_core.coordinator.statements.writes import masked_buffer
 from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner
 from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
+from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.prepared import offloading
+from cluster_core.cypher.procedures.registry import PROCEDURES
 from cluster_core.cypher.runtime.operators import column_writes
 from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.node_usage import NO_USAGE
+from tests.cluster_core.cypher.commands import test_privileges
 from tests.cluster_core.cypher.restricted import write_traps as traps
 from tests.cluster_core.cypher.restricted.pruned_writes import CONFIG, MODES, compare_writes
 from tests.cluster_core.cypher.test_differential import SEEDS
@@ -31,6 +38,7 @@ from tests.simulation.harness.world import play
 from tests.simulation.schedules.steps import settle
 
 pytestmark = pytest.mark.usefixtures("patient_statements")
+node_with_users = test_privileges.node
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -102,6 +110,26 @@ async def _masked_bases(store, require=SnapshotStore.require_same_bases):
         await require(store)
 
 
+async def _visible_owners(reader, wanted, peek=RestrictedReader.peek_owners):
+    owners = await peek(reader, wanted)
+    hidden = await reader._hidden_nodes(map(id_of, filter(None, owners)))
+    return [None if owner and id_of(owner) in hidden else owner for owner in owners]
+
+
+def _merge_without_removals(buffer, identity, before, blind, merge=MaskedBuffer._merge):
+    assigned = buffer.touched[identity].properties.keys() & blind
+    return merge(buffer, identity, before, assigned)
+
+
+async def _mask_own_writes(buffer, mask_again=MaskedBuffer.mask_again):
+    buffer._own_keys.update(dict.fromkeys(buffer._own_keys, frozenset()))
+    await mask_again(buffer)
+
+
+def _lock_with_statements(builder, store, statements):
+    return builder.with_reads(precision._reads_of(store), statements)
+
+
 def _inherited(subclass, name):
     return subclass, name, getattr(subclass.__base__, name)
 
@@ -117,9 +145,27 @@ MUTANTS = {
     traps.a_guess_is_never_confirmed: {
         "a hidden key counts as absent": (MaskedBuffer, "_hidden_keys", lambda *_: []),
         "a right guess writes no version": (CidAssigner, "_rewrite", lambda *_: None),
+        "a hidden key is not removed": (MaskedBuffer, "_merge", _merge_without_removals),
     },
     traps.new_labels_mask_from_the_next_statement: {
         "a mask outlives its labels": (MaskedBuffer, "mask_again", _nothing),
+        "a new mask hides own writes": (MaskedBuffer, "mask_again", _mask_own_writes),
+    },
+    traps.hidden_properties_count_toward_the_limit: {
+        "only visible properties count": (masked_buffer, "check_operation", lambda *_: None),
+    },
+    traps.no_leader_runs_its_conditions_on_hidden_values: {
+        "a precision lock has statements": (
+            precision.PrecisionLockBuilder,
+            "build",
+            _lock_with_statements,
+        ),
+    },
+    traps.a_changed_relationship_outlives_the_hiding_of_its_end: {
+        "a count subtracts hidden relationships": (WriteOverlay, "_must_scan_edges", False),
+    },
+    traps.a_statement_finds_its_duplicate_of_a_hidden_node: {
+        "a hidden node owns no key": (RestrictedReader, "peek_owners", _visible_owners),
     },
     traps.reads_after_a_write_see_it: {
         "the cache is read after a write": (SnapshotStore, "_has_masked_changes", False),
@@ -139,6 +185,10 @@ MUTANTS = {
     },
     traps.constraints_see_everything_and_tell_little: {
         "a violation quotes hidden data": (SnapshotStore, "redact", lambda *_: None),
+        "a hidden relationship owns no key": (
+            *(RestrictedReader, "unfiltered_entities"),
+            RestrictedReader.entities,
+        ),
         "constraints see masked elements": (
             *(MaskedBuffer, "changed"),
             lambda buffer, **_: list(buffer.touched.values()),
@@ -183,6 +233,23 @@ MUTANTS = {
 def test_each_mutant_falls_into_its_trap(scenario, name, monkeypatch):
     monkeypatch.setattr(*MUTANTS[scenario][name])
     assert run_trap(scenario, traps.TRAPS[scenario][-1], monkeypatch)
+
+
+@pytest.mark.full
+@pytest.mark.simulation
+def test_the_mutant_that_opens_a_refactoring_loses_hidden_data(monkeypatch):
+    name = "apoc.refactor.setType"
+    monkeypatch.setitem(PROCEDURES, name, replace(PROCEDURES[name], privilege="match"))
+    [failure] = run_trap(traps.no_procedure_replaces_an_element_by_a_copy, MODES[0], monkeypatch)
+    assert isinstance(failure, AssertionError)
+
+
+@pytest.mark.full
+async def test_the_mutant_that_needs_no_opt_in_is_detected(node_with_users, monkeypatch):
+    in_database = effective._in_database
+    monkeypatch.setattr(effective, "_in_database", lambda rules, _: in_database(rules, True))
+    with pytest.raises(AssertionError):
+        await test_privileges.test_a_restricted_user_writes_only_after_an_opt_in(node_with_users)
 
 
 @pytest.mark.full

@@ -4,6 +4,7 @@ Each gets a :class:`Office` whose clerk sees neither salaries of employees, nor 
 """
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from unittest.mock import patch
 
@@ -15,6 +16,7 @@ from cluster_core.coordinator.statements.execution.precision import PrecisionLoc
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import restricted_reader
 from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer
+from cluster_core.cypher import engine
 from cluster_core.cypher.errors import StillConnected
 from cluster_core.errors import (
     AlreadyExists,
@@ -217,7 +219,24 @@ async def writes_from_columns_are_checked(office):
         await office.refused(Forbidden, text)
 
 
+@trap(["auto-commit"])
+async def no_procedure_replaces_an_element_by_a_copy(office):
+    """Only dynamic Cypher is authorized below the gateway."""
+    retyping = "MATCH ()-[r]->() CALL apoc.refactor.setType(r, 'MET') YIELD output RETURN 1"
+    with patch.object(engine, "_programs", engine._ProgramCache()), suppress(Forbidden):
+        await office.clerk(f'CALL apoc.cypher.doIt("{retyping}", {{}})')
+    assert await office.admin("MATCH ()-[r]->() RETURN r.pin") == [[7002]]
+
+
 # Constraints.
+
+
+@trap(MODES[1:])
+async def a_statement_finds_its_duplicate_of_a_hidden_node(office):
+    await office.admin("CREATE CONSTRAINT FOR (n:Person) REQUIRE n.name IS UNIQUE")
+    async with session(office.node, office.mode, office.client) as run:
+        with pytest.raises(AlreadyExists):
+            await run("CREATE (:Person {name: 'Eve'})")
 
 
 @trap()
