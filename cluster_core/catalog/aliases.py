@@ -29,10 +29,13 @@ from cluster_core.catalog.credentials import (
 from cluster_core.catalog.database_table import DEFAULT_NAME, SYSTEM_NAME, folded
 from cluster_core.catalog.databases import Databases, not_found
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.versioning import versions
-from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, RetryError, TooLarge
 
 __all__ = ["Aliases"]
+
+UNKNOWN_NAME_WAIT_S: Final = 1.0
 
 _NAME_RULE: Final = (
     "An alias has 1 to 63 ASCII letters, digits, dots, dashes, underscores or spaces. It begins "
@@ -87,6 +90,21 @@ class Aliases:
         if any(map(self.may_be_alias, names)):
             await self._databases.catch_up_for_lookup(deadline)
         return [self.target_of(name) for name in names]
+
+    async def resolve_for_session(self, name: str, deadline: float) -> str:
+        """Like :meth:`resolve`, but during an outage an unknown name stands for itself.
+
+        A refusal and a statement without a graph then need no leader. That reads no wrong graph:
+        :meth:`Databases.resolve` finds none of this name.
+        """
+        if (name := folded(name)) in self.known or not self.may_be_alias(name):
+            return (await self.resolve([name], deadline))[0]
+        try:
+            return (await self.resolve([name], min(deadline, within(UNKNOWN_NAME_WAIT_S))))[0]
+        except RetryError:
+            if name in self.known:  # it has arrived meanwhile, perhaps with an old target
+                raise
+            return name
 
     async def create(self, alias: Alias, deadline: float, *, or_replace: bool = False) -> bool:
         """Raises AlreadyExists if an alias or a database has the name."""

@@ -190,6 +190,9 @@ class Databases:
         self._placements.refresh()
         return _if_live(self._table.named.get(folded(name)))
 
+    def _is_alias(self, name: str) -> bool:
+        return folded(name) in self._credentials.principals(may_be_old=True).aliases
+
     def by_id(self, database: DatabaseId) -> DatabaseInfo | None:
         if database == self.default.id:
             return self.default
@@ -232,7 +235,10 @@ class Databases:
         """Like :meth:`find`, but catches up before it raises NotFound."""
         info = self.find(name)
         if info is None:
+            was_alias = self._is_alias(name)
             await self.catch_up_for_lookup(deadline)
+            if self._is_alias(name) and not was_alias:
+                raise Unavailable(f"this server has just learned of the alias `{name}`; try again")
             info = self.find(name)
         if info is None:
             raise not_found(name)

@@ -68,6 +68,13 @@ class FacadeBase:
         )
         return target
 
+    async def resolve_for_session(self, name: str) -> str:
+        """Like :meth:`resolve_alias`, but during an outage an unknown name stands for itself."""
+        deadline = self._deadline(None)
+        return await self.lifecycle.retry_read(
+            deadline, lambda node: node.aliases.resolve_for_session(name, deadline)
+        )
+
     @property
     def address(self) -> str:
         """The address at which others reach this server; empty until it starts."""

@@ -122,7 +122,7 @@ class CypherApi(FacadeBase):
         deadline = self._cypher_deadline(timeout_ms)
         if isinstance(statement, str):
             prepared = await self._prepare(statement, parameters, integer_ids, deadline)
-            prepared = _converted(await self.resolve_use(prepared, self.resolve_alias))
+            prepared = _converted(await self.resolve_use(prepared, self.resolve_for_session))
         else:
             prepared = statement
         if prepared.program.access == "schema":  # report an outage before the long timeout

@@ -636,6 +636,8 @@ class FakeDatabase:
     async def resolve_alias(self, name: str) -> str:
         return name
 
+    resolve_for_session = resolve_alias
+
     async def resolve_use(self, statement: Any, resolve: Any) -> Any:
         return statement
 

@@ -51,7 +51,7 @@ async def routing_table(
     """
     name = database_name(requested, principal)
     if cluster.may_be_alias(name):
-        name = await cluster.resolve_alias(name)
+        name = await cluster.resolve_for_session(name)
     is_own = await has_graph(cluster, principal, name, is_required=bool(requested))
     ready = await cluster.ready_bolt_addresses()
     holders, leaders = cluster.bolt_addresses_of(name) if is_own else ((), ())

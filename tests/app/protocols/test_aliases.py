@@ -6,6 +6,7 @@ import pytest_asyncio
 from neo4j.exceptions import ClientError
 from neo4j.time import Date
 
+from cluster_core.errors import NoLeader
 from tests.app.bolt.test_administration import PASSWORD, add_user, code_of, rows
 from tests.app.bolt.test_databases import connect
 from tests.fuzz.runs import KEY, serving
@@ -136,7 +137,7 @@ async def test_a_denial_that_arrives_with_the_switch_holds(
     server, admin, monkeypatch, use, database
 ):
     """As on a server whose catalog lags, both arrive after the request was authenticated."""
-    user, resolve = f"in_{database}", server[0].resolve_alias
+    user, resolve = f"in_{database}", server[0].resolve_for_session
     await add_user(admin, user, "ACCESS ON DATABASE *", "MATCH {*} ON GRAPH *")
 
     async def catch_up(name):
@@ -144,7 +145,7 @@ async def test_a_denial_that_arrives_with_the_switch_holds(
         await rows(admin, SWITCH)
         return await resolve(name)
 
-    monkeypatch.setattr(server[0], "resolve_alias", catch_up)
+    monkeypatch.setattr(server[0], "resolve_for_session", catch_up)
     async with (
         connect(server, user, scheme="bolt") as driver,
         driver.session(database=database) as session,
@@ -181,3 +182,24 @@ async def test_each_command_needs_its_own_privilege(server, admin, http):
         ):
             assert await code_of(eve, statement) == "Security.Forbidden"
     assert (await http.get("/v1/databases/app/status", auth=("eve", PASSWORD))).status_code == 403
+
+
+async def test_an_unknown_name_needs_no_leader_without_a_graph(server, admin, http, monkeypatch):
+    async def no_leader(_deadline):
+        raise NoLeader("the cluster has no leader")
+
+    await add_user(admin, "kim")
+    monkeypatch.setattr(server[0].node.database_catalog, "catch_up", no_leader)
+    for name, statement, status in (
+        ("missing", "CALL db.ping()", 200),
+        ("neo4j", "USE missing CALL db.ping()", 200),
+        ("missing", NAME, 503),
+        ("app", NAME, 503),
+    ):
+        response = await http.post(f"/v1/databases/{name}/cypher", json={"statement": statement})
+        assert response.status_code == status, response.text
+    for path in ("/v1/databases/missing", "/v1/databases/missing/status"):
+        assert (await http.get(path, auth=("kim", PASSWORD))).status_code == 403
+    async with connect(server, "kim") as kim:
+        assert await rows(kim, "CALL db.ping()", "missing") == [[True]]
+        assert await code_of(kim, NAME, "missing") == "Security.Forbidden"

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import META_GROUP
-from cluster_core.errors import KotobaError
+from cluster_core.errors import KotobaError, NotFound
 from tests.simulation.checks.invariants.alias_order import AliasOrder
 from tests.simulation.clients.tenants import UNSURE
 from tests.simulation.harness.chaos import Chaos
@@ -25,7 +26,15 @@ async def _switch(node: SimNode, target: str) -> str:
 
 
 async def _look_up(node: SimNode) -> str:
-    return await node.ask(lambda cluster: cluster.resolve_alias("app"))
+    """Find the database as a session does."""
+
+    async def look_up(cluster: KotobaCluster) -> str:
+        name = await cluster.resolve_for_session("app")
+        with suppress(NotFound):
+            await cluster.find_database(name)
+        return name
+
+    return await node.ask(look_up)
 
 
 async def _leader_with(world: World, *databases: str) -> SimNode:

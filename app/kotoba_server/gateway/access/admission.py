@@ -130,7 +130,7 @@ class Access:
 
     async def target_of(self, caller: Caller, name: str) -> str:
         """Resolve an alias, but not for a caller whose refusal would then reveal the target."""
-        target = await self._database.resolve_alias(name)
+        target = await self._database.resolve_for_session(name)
         principal = self.authenticator.identify(caller, has_begun=True)
         if caller.impersonated is not None:
             principal = (

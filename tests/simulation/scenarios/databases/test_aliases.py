@@ -4,10 +4,12 @@ import asyncio
 
 import pytest
 
+from cluster_core.catalog.aliases import UNKNOWN_NAME_WAIT_S
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
+from cluster_core.common.types import META_GROUP
 from cluster_core.common.versioning.versions import ALIASES
-from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, ReadOnly
+from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, ReadOnly, RetryError
 from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play
@@ -16,6 +18,7 @@ from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.databases import ONE_PARTITION
 from tests.simulation.schedules.standby import come_to, insist
 from tests.simulation.schedules.standby_databases import all_caught_up
+from tests.simulation.schedules.steps import leading, silence
 from tests.simulation.schedules.upgrades import restart_with
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
@@ -40,6 +43,22 @@ async def require_target(site, target):
 
 def test_a_server_whose_catalog_lags_never_uses_the_old_target():
     play(0, aliases.switch_beside_a_lagging_server, config=ONE_PARTITION)
+
+
+@pytest.mark.full
+def test_an_alias_that_arrives_late_is_never_reported_missing():
+    async def scenario(world):
+        await Site(world).start(blue=1)
+        leader = leading(world, META_GROUP)[0]
+        late = next(node for node in world.nodes if node is not leader)
+        silenced = silence(world, towards=late)
+        silenced.add(META_GROUP)
+        await leader.ask(lambda cluster: cluster.execute_cypher(CREATE))
+        world.loop.call_later(UNKNOWN_NAME_WAIT_S + 0.2, silenced.clear)
+        with pytest.raises(RetryError):
+            await late.ask(lambda cluster: cluster.execute_cypher("USE `my app` RETURN 1"))
+
+    play(0, scenario, config=ONE_PARTITION)
 
 
 @pytest.mark.full
