@@ -171,7 +171,11 @@ class Principals:
         principal = self.with_roles(user.name, USER_PREFIX + user.name, user.roles, user.home)
         if user.must_change_password:
             principal = replace(principal, is_admin=False, must_change_password=True)
-            principal = self.effective((), None).given_to(principal)
+            # It can run nothing yet, but ``SHOW … EXECUTABLE BY`` reads its rules.
+            unprivileged = self.effective((), None)._replace(
+                actions=principal.actions.of_execution()
+            )
+            principal = unprivileged.given_to(principal)
         return replace(principal, password_id=user.password.salt, uid=user.effective_uid)
 
 

@@ -52,6 +52,15 @@ class ActionPolicy:
             for action in EXECUTION
         )
 
+    def of_execution(self) -> ActionPolicy:
+        """Return this policy, reduced to procedures and functions."""
+        rules = (
+            rule._replace(action=action)
+            for rule in self.rules
+            for action in DESCENDANTS[rule.action].intersection(EXECUTION)
+        )
+        return ActionPolicy(frozenset(rules))
+
     def grants_any(self, action: str) -> bool:
         return (False, action) in self._subjects
 

@@ -223,3 +223,16 @@ async def test_a_restricted_user_validates_no_hidden_value(server, connect):
     )
     await give(server, *ALL, denial, "GRANT CREATE INDEX ON DATABASE *")
     await session.run("CALL apoc.schema.assert({C: ['a']}, {}, false)")
+
+
+@over_http
+async def test_a_user_who_must_change_its_password_has_executable_routines(server, connect):
+    await give(server, "GRANT SHOW USER ON DBMS")
+    await server.administer(
+        "ALTER USER bob SET PASSWORD CHANGE REQUIRED",
+        "DENY EXECUTE FUNCTION apoc.coll.min ON DBMS TO PUBLIC",
+    )
+    session, names = await connect("service"), ["db.ping", "apoc.coll.min", "apoc.coll.max"]
+    for kind, expected in (("PROCEDURES", "db.ping"), ("FUNCTIONS", "apoc.coll.max")):
+        listing = f"SHOW {kind} EXECUTABLE BY bob YIELD name WHERE name IN {names}"
+        assert await session.run(listing) == [[expected]]
