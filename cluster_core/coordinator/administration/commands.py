@@ -96,9 +96,6 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
             raise type_error(f"the parameters of {name} must be strings")
     command = _COMMANDS[name]
     await require_level(name, request)
-    if "databases" in arguments:  # privileges belong to the target of an alias
-        targets = await request.catalog.aliases.resolve(arguments["databases"], request.deadline)
-        arguments = {**arguments, "databases": targets}
     try:
         return await _reviewed(name, arguments, request)
     except (DatabaseExists, DatabaseNotFound):

@@ -7,6 +7,8 @@ from itertools import product
 from math import prod
 from typing import Final, Literal
 
+from msgspec.structs import replace
+
 from cluster_core.catalog.access.role_rules import expanded
 from cluster_core.catalog.access.users import database_scope
 from cluster_core.catalog.credentials import (
@@ -17,6 +19,7 @@ from cluster_core.catalog.credentials import (
     ActionRule,
     Elements,
 )
+from cluster_core.catalog.database_table import folded
 from cluster_core.common.reports.activity import SYSTEM_DATABASE
 from cluster_core.common.security.actions import DESCENDANTS
 from cluster_core.common.security.principals import ALL_DATABASES
@@ -51,6 +54,11 @@ async def change_privilege(
     """``scope`` applies if no ``databases`` are named. An empty name or key stands for ``*``."""
     if ADMIN in roles and not request.client.is_admin:
         raise Forbidden(f"Permission denied: only an administrator may change the role {ADMIN}")
+    given = [*map(folded, databases)]
+    databases = await request.catalog.aliases.resolve(given, request.deadline)
+    aliases = {
+        name: target for name, target in zip(given, databases, strict=True) if name != target
+    }
     _require_no_wildcards(databases, users)
     databases, names = [*map(database_scope, databases)] or [_SCOPES[scope]], users or names
     count = prod(map(len, (databases, roles, elements, names, keys)))
@@ -69,7 +77,13 @@ async def change_privilege(
     rules = {part for rule in written for part in ([rule] if rule.is_denial else expanded(rule))}
     before = (await request.catalog.credentials.listed(request.deadline)).accounts
     review_rules(request, before, rules, roles, revokes=revokes)
-    if not revokes:
+    if revokes:  # a denial outlasts its database, whose name an alias may have taken since
+        rules |= {
+            replace(rule, database=alias)
+            for (alias, target), rule in product(aliases.items(), rules)
+            if rule.database == target
+        }
+    else:
         await review_names(request, before, action, databases, names)
     return await request.catalog.users.change_rules(rules, roles, request.deadline, revokes=revokes)
 

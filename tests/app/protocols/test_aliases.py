@@ -203,3 +203,15 @@ async def test_an_unknown_name_needs_no_leader_without_a_graph(server, admin, ht
     async with connect(server, "kim") as kim:
         assert await rows(kim, "CALL db.ping()", "missing") == [[True]]
         assert await code_of(kim, NAME, "missing") == "Security.Forbidden"
+
+
+async def test_a_rule_from_before_its_name_became_an_alias_can_be_revoked(admin):
+    for statement in (
+        "CREATE ROLE early",
+        "DENY WRITE ON GRAPH former, neo4j TO early",
+        "CREATE ALIAS former FOR DATABASE neo4j",
+        "REVOKE DENY WRITE ON GRAPH former FROM early",
+        "DROP ALIAS former FOR DATABASE",
+    ):
+        await rows(admin, statement)
+    assert await rows(admin, "SHOW ROLE early PRIVILEGES") == []
