@@ -9,6 +9,7 @@ import neo4j
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
+from tests.process.test_restore import run as run_command
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full]
@@ -136,3 +137,42 @@ def test_an_http_transaction_keeps_its_target_on_every_server(cluster, admin, ap
     else:
         send(own, method="DELETE")
     assert "db0" not in admin.run("SHOW TRANSACTIONS YIELD database").value()
+
+
+def test_the_source_of_a_clone_may_be_an_alias(cluster, admin, monkeypatch):
+    monkeypatch.setenv("KOTOBA_USER", AUTH[0])
+    monkeypatch.setenv("KOTOBA_PASSWORD", AUTH[1])
+    assert "cloning db0" in run_command(cluster, "databases", "clone", "APP", "copy")
+    assert admin.run(f"USE copy {NAME}").value() == ["db0"]
+
+
+def test_transaction_privileges_hold_for_the_target_on_another_server(cluster, admin):
+    def run(server, user, path="", **body):
+        url, auth = f"{cluster.urls[server]}/v1/databases/app/cypher{path}", (user, AUTH[1])
+        return httpx.post(url, json=body, auth=auth, timeout=60, trust_env=False).json()
+
+    def owners(command):
+        statement = f"{command} YIELD username ORDER BY username RETURN collect(username)"
+        return run(2, "ops", statement=statement)["rows"][0][0]
+
+    for user in ("ada", "bob", "ops"):
+        admin.run("CREATE USER $u SET PASSWORD $p CHANGE NOT REQUIRED", u=user, p=AUTH[1]).consume()
+    for command in (
+        "CREATE ROLE ops",
+        "GRANT ROLE ops TO ops",
+        "GRANT ACCESS ON DATABASE app TO PUBLIC",
+        "GRANT TRANSACTION (ada, bob) ON DATABASE app TO ops",
+        "DENY TERMINATE TRANSACTION (ada) ON DATABASE app TO ops",
+    ):
+        admin.run(command).consume()
+    for server in range(3):
+        run(server, "root", statement=NAME)  # the alias makes it catch up with those commands
+    clients = ((0, "ada"), (1, "bob"), (1, "root"))
+    ids = [run(server, user, "/transactions")["id"] for server, user in clients]
+    assert owners(f"SHOW TRANSACTIONS {ids}") == ["ada", "bob"]
+    assert owners(f"TERMINATE TRANSACTIONS {ids}") == ["bob"]
+    errors = [
+        run(server, user, f"/transactions/{transaction}/commit").get("code")
+        for (server, user), transaction in zip(clients, ids, strict=True)
+    ]
+    assert errors == [None, "terminated", None]

@@ -1,8 +1,11 @@
 """Tests the commands on aliases, and their use and privileges over Bolt and HTTP."""
 
+import json
+
 import httpx
 import pytest
 import pytest_asyncio
+import websockets
 from neo4j.exceptions import ClientError
 from neo4j.time import Date
 
@@ -215,3 +218,19 @@ async def test_a_rule_from_before_its_name_became_an_alias_can_be_revoked(admin)
     ):
         await rows(admin, statement)
     assert await rows(admin, "SHOW ROLE early PRIVILEGES") == []
+
+
+@pytest.mark.full
+async def test_an_event_stream_keeps_its_target_and_obeys_its_denials(server, admin):
+    await add_user(admin, "lou", "ACCESS ON DATABASE *", "MATCH {*} ON GRAPH *")
+    url = f"ws://{server[1]}/v1/databases/app/events?types=Change,Resolved"
+    async with websockets.connect(url, proxy=None) as stream:
+        await stream.send(json.dumps({"user": "lou", "password": PASSWORD}))
+        await stream.recv()
+        await rows(admin, SWITCH)
+        for name in ("green", "blue"):
+            await rows(admin, f"CREATE (:In_{name})", name)
+        assert "In_blue" in await anext(event async for event in stream if "Change" in event)
+        await rows(admin, "DENY ACCESS ON DATABASE blue TO lou")
+        await stream.wait_closed()
+        assert stream.close_code == 4403
