@@ -89,20 +89,34 @@ class Effective(NamedTuple):
 
 
 def effective(
-    roles: Iterable[UserRole], home: str, *, is_admin: bool = False, opts_in: bool = False
+    roles: Iterable[UserRole],
+    home: str,
+    *,
+    is_admin: bool = False,
+    opts_in: bool = False,
+    assumed: Iterable[UserRole] = (),
 ) -> Effective:
-    """Add up ``roles``. An administrator is exempt from all denials but those to impersonate."""
+    """Add up ``roles``. An administrator is exempt from all denials but those to impersonate.
+
+    ``assumed`` has the denials of roles that the user may not hold. They are no opt-in.
+    """
     scopes = {HOME_DATABASE: home, DBMS: ALL_DATABASES}
     rules: defaultdict[str, set[ActionRule]] = defaultdict(set, {ALL_DATABASES: set()})
     named: set[NamedRule] = set()
-    for rule in (part for role in roles for whole in rules_of(role) for part in expanded(whole)):
+    given = _all_rules(roles)
+    opted = {scopes.get(rule.database, rule.database) for rule in given if rule.action in _WRITES}
+    opts_in = opts_in or ALL_DATABASES in opted
+    for rule in given + _all_rules(assumed):
         database = scopes.get(rule.database, rule.database)
         if not (is_admin and rule.is_denial):
             rules[database].add(rule)
         if not rule.of:
             scope = "" if database == ALL_DATABASES else database
             named.add(NamedRule(rule.is_denial, rule.action, rule.name, scope))
-    found = {name: _in_database(own | rules[ALL_DATABASES], opts_in) for name, own in rules.items()}
+    found = {
+        name: _in_database(own | rules[ALL_DATABASES], opts_in or name in opted)
+        for name, own in rules.items()
+    }
     reads = {name: held.read_policy for name, held in found.items()}
     writes = {name: held.write_policy for name, held in found.items()}
     return Effective(
@@ -112,6 +126,10 @@ def effective(
         ActionPolicy(frozenset(named)),
         {name: held.caveat for name, held in found.items()},
     )
+
+
+def _all_rules(roles: Iterable[UserRole]) -> list[ActionRule]:
+    return [part for role in roles for whole in rules_of(role) for part in expanded(whole)]
 
 
 def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
@@ -128,7 +146,7 @@ def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
     reads = frozenset(read for rule in rules for read in _read_rules(rule))
     writes = frozenset(write for rule in rules for write in _write_rules(rule))
     reads_all, caveat = _is_unlimited(reads, _ALL_READS), None
-    if not (reads_all or opts_in or writes):
+    if not (reads_all or opts_in):
         dormant = granted & ({"write", *_MANAGEMENT} if reads else {"write"})
         granted, caveat = granted - dormant, _caveat_of(dormant, is_restricted=bool(reads))
     if "write" in granted:

@@ -149,8 +149,8 @@ class Principals:
             self._of_tokens.clear()
         principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
         if token.omits_groups:
-            roles = [self.roles[PUBLIC], *self._possible_denials(token)]
-            found = effective(roles, DEFAULT_HOME, opts_in=self.restricted_writes)
+            roles, assumed = [self.roles[PUBLIC]], self._possible_denials(token)
+            found = effective(roles, DEFAULT_HOME, opts_in=self.restricted_writes, assumed=assumed)
             principal = found.given_to(principal)
         self._of_tokens[token] = principal
         return principal

@@ -195,6 +195,13 @@ async def test_a_token_without_its_groups_has_every_possible_denial(node):
     assert not principal.may_call("execute_procedure", "db.ping")
 
 
+async def test_a_possible_denial_activates_no_dormant_write(node):
+    await run(node, "GRANT WRITE ON GRAPH * TO PUBLIC", "DENY DELETE ON GRAPH * TO own")
+    token = TokenRoles((), must_exist=False, omits_groups=True)
+    principal = principals(node).current(Principal("eve", "oidc:corp:1", token=token))
+    assert not principal.may("change", "neo4j")
+
+
 async def test_a_command_without_its_apparent_effect_notifies(node):
     for command, expected in (
         ("GRANT WRITE ON GRAPH neo4j TO own", "01000 .*only with MATCH.*: ada"),
