@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -17,19 +18,21 @@ from tests.oracle.comparison import Difference, differences
 from tests.oracle.database import Outcome, connected
 from tests.oracle.isolation_tester import isolation_tester
 from tests.oracle.recording import Recording
-from tests.oracle.schedules import Schedule
+from tests.oracle.schedules import Schedule, Trace
 from tests.previous_release import extract, start_from
 
 __all__ = [
     "bolt_url_of",
     "by_graph",
     "compare",
+    "fair_trace",
     "kotoba_cluster",
     "kotoba_server",
     "kotoba_url",
     "record",
 ]
 
+_RACES_MAX: Final = 8
 _SETTINGS: Final = {"server.memory.pagecache.size": "128m", "dbms.cypher.min_replan_interval": "1h"}
 _PROGRESS_S: Final = 15
 
@@ -60,7 +63,16 @@ def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Sche
                     recording.put(case, database.run(case))
         with isolation_tester(server.url) as tester:
             for schedule in by_graph(new_schedules, "Neo4j", "schedules"):
-                recording.put_trace(schedule, tester.run(schedule))
+                recording.put_trace(schedule, fair_trace(partial(tester.run, schedule)))
+
+
+def fair_trace(run: Callable[[], Trace]) -> Trace:
+    """Return a run in which no waiter overtakes another, if one of several is such.
+
+    Neo4j gives a free lock to any of its waiters, so a single run would record a race's outcome.
+    """
+    traces = (run() for _ in range(_RACES_MAX))
+    return next((trace for trace in traces if trace.is_fair), None) or run()
 
 
 def _is_answered(outcome: Outcome | None) -> bool:

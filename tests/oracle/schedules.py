@@ -94,3 +94,10 @@ class Trace(NamedTuple):
     @property
     def waited(self) -> set[int]:
         return {event.step for event in self.events if event.waits}
+
+    @property
+    def is_fair(self) -> bool:
+        """True if the steps that wait end in the order in which they began."""
+        began = [event.step for event in self.events if event.waits]
+        ended = [event.step for event in self.events if not event.waits and event.step in began]
+        return began == ended
