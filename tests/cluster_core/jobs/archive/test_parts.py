@@ -81,7 +81,7 @@ def test_the_hashes_that_earlier_releases_check_omit_the_uids_of_users(manifest)
         decode_manifest(content.replace(b"user::1", b"user::2"))
 
     fields = json.loads(content)
-    del fields["uids_sha256"], fields["accounts"][0][0][6:]
+    del fields["uids_sha256"], fields["accounts"][0][0][6:], fields["accounts"][3:]
     is_plain = fields["format"] == 1
     sealed = fields["accounts"] if is_plain else fields | {"sha256": ""}
     seal = fields["accounts_sha256" if is_plain else "sha256"]
