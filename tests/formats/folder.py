@@ -76,7 +76,11 @@ ACCOUNTS: Final = (
     "DENY READ {born} ON GRAPH neo4j NODES Person TO analyst",
     "DENY MATCH {*} ON GRAPH * NODES Guest TO analyst",
     "GRANT IMPERSONATE (ada) ON DBMS TO analyst",
+    "GRANT SET PROPERTY {name} ON GRAPH neo4j NODES Person TO analyst",
+    "DENY EXECUTE PROCEDURE apoc.* ON DBMS TO analyst",
+    "CREATE ALIAS people FOR DATABASE neo4j PROPERTIES {since: 1833}",
 )
+ALIASES: Final = "SHOW ALIASES FOR DATABASES YIELD name, database, properties"
 NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE", "columns")
 """Prefixes of files that are not archived, because they are recreated on opening."""
 
@@ -218,6 +222,7 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
         "expiry": (await node.execute_cypher("CALL kotoba.expiry.list() YIELD name, after")).rows,
         "keys": await node.keys(),
         "privileges": (await node.execute_cypher("SHOW USER ada PRIVILEGES AS COMMANDS")).rows,
+        "aliases": (await node.execute_cypher(ALIASES)).rows,
         "asked again": await ask_again(node),
         "by key": await _by_key(node),
     }
