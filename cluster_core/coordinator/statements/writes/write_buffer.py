@@ -533,8 +533,9 @@ class WriteBuffer:
         time_slice = TimeSlice(CHUNK)
         for some in in_chunks(self._before.items(), CHUNK // 2):
             created = [self.touched[identity] for identity, before in some if before is None]
-            _count_created(counters.effects, [it for it in created if not it.deleted])
-            await time_slice.spend(len(created) // 4)
+            if created:
+                _count_created(counters.effects, [new for new in created if not new.deleted])
+                await time_slice.spend(len(created) // 4)
             for identity, before in some if len(created) < len(some) else ():
                 if before is not None:
                     _count(counters.effects, self.touched[identity], before)

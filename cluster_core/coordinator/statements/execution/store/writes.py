@@ -82,7 +82,8 @@ class StoreWrites(StoreReads):
     async def load_deletions(self) -> None:
         """Load the deleted relationships whose CIDs the operations of a commit need. They may be
         hidden by now."""
-        await self._elements.load(self.cids.unread_deletions(), unfiltered=True)
+        if unread := list(self.cids.unread_deletions()):
+            await self._elements.load(unread, unfiltered=True)
 
     def redact(self, error: KotobaError) -> None:
         """Remove from a constraint's ``error`` what may be hidden from the user."""
