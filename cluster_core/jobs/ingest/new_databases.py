@@ -132,9 +132,10 @@ class NewDatabases:
         taken = {alias.name for alias in set(self._databases.aliases()).difference(aliases)}
         for name in (*names, *(alias.name for alias in aliases)):
             if name in taken or self._databases.find(name) is not None:
+                is_alias = name in taken or any(alias.name == name for alias in aliases)
                 raise AlreadyExists(
-                    f"the backup has a database or alias `{name}`, and so has this cluster: drop "
-                    "it, or restore one database at a time"
+                    f"the backup has a {'database or alias' if is_alias else 'database'} `{name}`, "
+                    "and so has this cluster: drop it, or restore one database at a time"
                 )
 
     def _require_unreserved(self, name: str, evaluation: Evaluation) -> None:
