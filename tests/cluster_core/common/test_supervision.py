@@ -187,6 +187,7 @@ AWAITED_BY_THEIR_CREATOR = {
     "cluster_core/jobs/ingest/driver.py": 1,
     "cluster_core/coordinator/derived/sharding.py": 2,
     "cluster_core/jobs/ingest/key_buffer.py": 1,
+    "cluster_core/jobs/standby/snapshot_copy.py": 1,
     "cluster_core/scan/scatter_gather.py": 1,
     "cluster_core/common/scheduling/supervision.py": 2,
     "cluster_core/topology/membership/bootstrap.py": 1,
