@@ -158,7 +158,7 @@ def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
     held.update(["read"] * reads_all, ["write"] * writes_all)
     held.update(SCHEMA_LISTINGS if _has_grant(reads) else ())
     held.update(DESCENDANTS["token"] if may_change else ())
-    # A denial alone opens nothing, but it must bind whoever writes or validates a constraint.
+    # Denials alone grant no access, but they also apply to writes and to constraint validation.
     meets_data = _has_grant(reads) or may_change or (reads and held & SCHEMA_CHANGES)
     write_policy = WritePolicy(writes) if may_change and not writes_all else None
     return _InDatabase(
