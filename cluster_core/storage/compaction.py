@@ -19,6 +19,7 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from threading import Lock
 from time import monotonic
 from typing import Any, Final
 
@@ -33,7 +34,7 @@ __all__ = ["LOOK_EVERY_S", "IdleCompaction"]
 LOOK_EVERY_S: Final = 10.0
 """The interval between checks of the write rate."""
 _MERGE_EVERY_S: Final = 2.0
-"""The interval between searches for files to merge. A load adds to each run more often."""
+"""The interval between searches for files to merge."""
 _QUIET_BYTES: Final = 1 << 20
 """The server is idle if its write-ahead log grows by less than this between two checks."""
 _LOG_BYTES: Final = 4 << 20
@@ -69,8 +70,9 @@ class IdleCompaction:
         self._took_s = 0.0
         self._log_bytes = 0
         self._began_at = -_PAUSE_S
-        self._loading: set[bytes] = set()
-        """The prefixes of the groups that have keys in GATHERED."""
+        self._loading: dict[bytes, bytes] = {}
+        """The merge frontier of each group that has keys in GATHERED, by the group's prefix."""
+        self._loading_lock = Lock()
         self._runs: set[FileRun] = set()
         self._searched_at = -_MERGE_EVERY_S
 
@@ -81,14 +83,15 @@ class IdleCompaction:
     def gathered(self, key: bytes) -> None:
         """Record a write to GATHERED: its group is being loaded, and will ingest SST files."""
         self.is_ingestion_expected = True
-        self._loading.add(key[:GROUP_BYTES])
+        self._loading.setdefault(key[:GROUP_BYTES], b"")
 
     def deleted(self, family: int, begin: bytes, end: bytes) -> None:
         """Record a range deletion of ``[begin, end)``."""
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
         if family == GATHERED:
-            self._loading.discard(begin[:GROUP_BYTES])
+            with self._loading_lock:
+                self._loading.pop(begin[:GROUP_BYTES], None)
 
     def prepare_ingestion(self, room_bytes: int) -> None:
         """Start compacting the deleted ranges of DATA if SST files are about to be ingested."""
@@ -112,8 +115,15 @@ class IdleCompaction:
             data, before = self._families[DATA], self._runs
             self._runs = set(small_runs(data.live_files(), self._loading))
             for run in sorted(self._runs):
-                if is_due(run, before) and run.first[:GROUP_BYTES] in self._loading:
+                if is_due(run, before) and self._advance_frontier(run):
                     data.compact_range(run.first, run.last, _compact_options())
+
+    def _advance_frontier(self, run: FileRun) -> bool:
+        """Move the frontier past ``run``. Returns False if the load of its group has ended."""
+        with self._loading_lock:
+            if is_loading := (group := run.first[:GROUP_BYTES]) in self._loading:
+                self._loading[group] = run.last
+        return is_loading
 
     def drop_spent(self) -> None:
         """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""

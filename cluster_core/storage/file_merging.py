@@ -6,11 +6,15 @@ inventory, takes time in proportion to their number.
 
 Only partitions that are still being loaded are merged. Nothing else writes to their graph, so the
 compaction reads no file of an upper level, which would span all partitions.
+
+No file is merged twice. A load writes a partition in key order, so merging follows it with a
+*frontier*, the last key merged. A run waits until it fills a file, however slow the load is. Only
+in the last tables does a pause count as the end of the partition.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any, Final, NamedTuple
 
@@ -33,27 +37,41 @@ class FileRun(NamedTuple):
     last: bytes
     files: int
     size: int
+    is_full: bool = False
+    """The next file would not fit."""
 
 
-def small_runs(files: Iterable[dict[str, Any]], loading: Container[bytes]) -> Iterator[FileRun]:
-    """Yield the runs among RocksDB's ``live_files`` of the groups with the prefixes ``loading``."""
-    own = sorted((it["start_key"], it["end_key"], it["size"]) for it in files if _is_loaded(it))
-    for (group, is_small), adjacent in groupby(
-        own, lambda it: (it[0][: keys.GROUP_BYTES], it[2] * _FILES_MIN <= MERGED_BYTES_MAX)
+def small_runs(
+    files: Iterable[dict[str, Any]], frontiers: Mapping[bytes, bytes]
+) -> Iterator[FileRun]:
+    """Yield the runs among RocksDB's ``live_files`` that lie beyond the frontier of their group.
+
+    ``frontiers`` has the groups that are being loaded, by prefix.
+    """
+    unmerged = sorted(
+        (first, file["end_key"], file["size"])
+        for file in files
+        if (first := file["start_key"]) > frontiers.get(first[: keys.GROUP_BYTES], first)
+        and _is_loaded(file)
+    )
+    for (_, is_small), adjacent in groupby(
+        unmerged,
+        lambda file: (file[0][: keys.GROUP_BYTES], file[2] * _FILES_MIN <= MERGED_BYTES_MAX),
     ):
-        if is_small and group in loading:
+        if is_small:
             run = FileRun(b"", b"", 0, 0)
             for first, last, size in adjacent:
                 if run.size + size > MERGED_BYTES_MAX:
-                    yield run
+                    yield run._replace(is_full=True)
                     run = FileRun(b"", b"", 0, 0)
                 run = FileRun(run.first or first, last, run.files + 1, run.size + size)
             yield run
 
 
 def is_due(run: FileRun, before: Container[FileRun]) -> bool:
-    """Return True if ``run`` is worth merging, and has not grown since the runs ``before``."""
-    return run.files >= _FILES_MIN and run in before
+    """Return True if ``run`` is full, or may be the last and is among the runs ``before``."""
+    may_be_last = run.last[keys.GROUP_BYTES :] >= keys.LABEL
+    return run.is_full or (may_be_last and run.files >= _FILES_MIN and run in before)
 
 
 def _is_loaded(file: dict[str, Any]) -> bool:

@@ -21,7 +21,7 @@ from cluster_core.storage import (
     rocks,
     rocks_options,
 )
-from cluster_core.storage.file_merging import small_runs
+from cluster_core.storage.file_merging import is_due, small_runs
 
 Pairs = list[tuple[bytes, bytes]]
 
@@ -132,10 +132,14 @@ def ingest_parts(engine: RocksEngine, pairs: Pairs) -> None:
         ingest(engine, pairs[begin : begin + 10])
 
 
+def edges(group: int, count: int = 50) -> Pairs:
+    return [(keys.table_prefix(group, keys.OUT) + n.to_bytes(16), b"1") for n in range(count)]
+
+
 def files_of(engine: RocksEngine, group: int) -> list[int]:
-    """The number of keys in each file of a group's records."""
+    """The number of keys in each file of a group's edges."""
     files = sorted(engine._families[DATA].live_files(), key=lambda one: one["start_key"])
-    prefix = keys.table_prefix(group, keys.ENTITY)
+    prefix = keys.table_prefix(group, keys.OUT)
     return [one["num_entries"] for one in files if one["start_key"].startswith(prefix)]
 
 
@@ -147,10 +151,10 @@ def test_the_files_of_a_partition_are_merged_only_while_it_is_loaded(store: Rock
     batch.delete_range(GATHERED, keys.group_prefix(2), keys.group_prefix(3))
     store.write(batch)
     store._families[DATA].flush()  # one file that spans the groups
-    ingest_parts(store, records(1, 40) + records(2, 40) + records(3, 30))
+    ingest_parts(store, edges(1, 40) + edges(2, 40) + edges(3, 30))
     store._compaction.merge_ingested(0, 1 << 30)
     store._compaction._thread.submit(int).result()
-    ingest_parts(store, records(1, 50)[40:])
+    ingest_parts(store, edges(1, 50)[40:])
     before, counts = all_of(store), []
     for room_bytes in (1 << 30, 1 << 20, 1 << 30):
         store._compaction.merge_ingested(0, room_bytes)
@@ -163,10 +167,33 @@ def test_the_files_of_a_partition_are_merged_only_while_it_is_loaded(store: Rock
 
 def test_an_engine_merges_ingested_files_by_itself(store: RocksEngine) -> None:
     gather(store)
-    ingest_parts(store, records(1))
+    ingest_parts(store, edges(1))
     for _ in range(2):
         tidy(store)
     assert files_of(store, 1) == [50]
+
+
+def test_a_small_merged_file_is_not_merged_again(store: RocksEngine) -> None:
+    gather(store)
+    for begin in (0, 50):
+        ingest_parts(store, edges(1, begin + 50)[begin:])
+        for _ in range(2):
+            tidy(store)
+    assert files_of(store, 1) == [50, 50]
+
+
+def test_a_slow_load_of_a_large_partition_leaves_few_files() -> None:
+    """The load of 400 MiB pauses after every file."""
+    tables = [keys.ENTITY] * 150 + [keys.IN] * 22 + [keys.LABEL] * 6 + [keys.OUT] * 22
+    files, merged, frontiers = [], [], {keys.group_prefix(1): b""}
+    for number, table in enumerate(tables):
+        key = keys.table_prefix(1, table) + number.to_bytes(8)
+        files.append({"level": 6, "start_key": key, "end_key": key, "size": 2 << 20})
+        for run in (runs := list(small_runs(files, frontiers))):
+            if is_due(run, runs):
+                frontiers[keys.group_prefix(1)] = run.last
+                merged.append(run.size >> 20)
+    assert merged == [*[64] * 5, 26, *[8] * 6]
 
 
 def test_a_merged_file_is_bounded_and_not_merged_again() -> None:
@@ -177,7 +204,7 @@ def test_a_merged_file_is_bounded_and_not_merged_again() -> None:
     ]
     log = keys.log_entry(1, 1)
     files.append({"level": 6, "start_key": log, "end_key": log, "size": 1})
-    runs = small_runs(reversed(files), {keys.group_prefix(1)})
+    runs = small_runs(reversed(files), {keys.group_prefix(1): b""})
     assert [(run.files, run.size >> 20) for run in runs] == [(6, 60), (2, 20), (2, 4)]
 
 
