@@ -7,7 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
@@ -16,7 +16,6 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.model.cid import parse_cid
@@ -90,7 +89,7 @@ if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
     from kotoba_server.gateway.schemas.search import SearchRequest
 
-__all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
+__all__ = ["QUERY_BYTES_MAX", "DataHandlers", "options_of"]
 
 P = TypeVar("P", WriteParameters, BatchParameters, TransactionParameters)
 
@@ -217,14 +216,14 @@ class DataHandlers:
     async def query(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
-        times = times_of(request, headers, self._limits)
+        options = options_of(request, headers, self._limits)
         pending = served_by(scope, self._database).execute_query(
             await request.to_plan(),
             consistency=request.consistency,
-            as_of=times.as_of,
-            session=times.session,
+            as_of=options.as_of,
+            session=options.session,
             max_staleness_ms=request.max_staleness_ms,
-            timeout_ms=times.timeout_ms,
+            timeout_ms=options.timeout_ms,
         )
         if is_explicitly_strong(request):
             pending = await_strong(pending)
@@ -268,8 +267,8 @@ class DataHandlers:
         elif is_new_work_refused:
             raise Draining
         else:
-            times, key = times_of(request, headers, self._limits), idempotency_key_of(headers)
-            await executor.configure(_options_of(request, times, streams=as_lines or as_arrow))
+            options, key = options_of(request, headers, self._limits), idempotency_key_of(headers)
+            await executor.configure(replace(options, streams=as_lines or as_arrow))
             statement = await executor.prepare(request.statement, parameters)
             if statement.program.access == "read":
                 key = None  # clients cannot tell, so they send a key with every statement
@@ -313,36 +312,20 @@ class DataHandlers:
         return unless_cached(response, scope)
 
 
-class Times(NamedTuple):
-    """The time-related options of a query, a search or a Cypher statement."""
-
-    as_of: Timestamp | None
-    session: Timestamp | None
-    timeout_ms: int | None
-
-
-def times_of(
+def options_of(
     request: QueryRequest | CypherRequest | SearchRequest, headers: Headers, limits: LimitConfig
-) -> Times:
+) -> TransactionOptions:
+    """Decode the options of a query, a search or an auto-commit statement."""
     as_of, session = request.as_of, session_of(headers)
     if request.session is not None:
         session = max(session or 0, parse_timestamp(request.session, where="session"))
     setting = "timeout_ms_max" if isinstance(request, QueryRequest) else "cypher_timeout_ms_max"
-    return Times(
-        None if as_of is None else parse_timestamp(as_of, where="as_of"),
-        session,
-        timeout_of(request.timeout_ms, limits, setting),
-    )
-
-
-def _options_of(request: CypherRequest, times: Times, *, streams: bool) -> TransactionOptions:
     return TransactionOptions(
         consistency=request.consistency,
-        as_of=times.as_of,
-        session=times.session,
+        as_of=None if as_of is None else parse_timestamp(as_of, where="as_of"),
+        session=session,
         max_staleness_ms=request.max_staleness_ms,
-        timeout_ms=times.timeout_ms,
-        streams=streams,
+        timeout_ms=timeout_of(request.timeout_ms, limits, setting),
     )
 
 

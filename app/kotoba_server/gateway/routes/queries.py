@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 from fastapi import Body, Depends, Header, Request, Response
 
-from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, times_of
+from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, options_of
 from kotoba_server.gateway.parsing.requests import (
     headers_of,
 )
@@ -81,6 +81,6 @@ async def explain_query(
     closed ranges and `starts_with`, then half-open ranges. Next comes an index in the order of
     `order_by`. Otherwise it uses the index of the first label, so list the rarest label first.
     """
-    times = times_of(query, headers_of(request.scope), database.config.limits)
-    plan = await database.explain_query(await query.to_plan(), as_of=times.as_of)
+    options = options_of(query, headers_of(request.scope), database.config.limits)
+    plan = await database.explain_query(await query.to_plan(), as_of=options.as_of)
     return to_fastapi(plan_response(plan))

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 from fastapi import Body, Request, Response
 
 from kotoba_server.gateway.access import caller_of
-from kotoba_server.gateway.data_handlers import times_of
+from kotoba_server.gateway.data_handlers import options_of
 from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_standby
 from kotoba_server.gateway.parsing.requests import headers_of, while_connected
 from kotoba_server.gateway.rendering.responses import search_response, to_fastapi
@@ -45,7 +45,7 @@ async def search(
     `CREATE FULLTEXT INDEX`. Pass the input of your users as `text`, never as `query`.
     """
     limits = database.config.limits
-    times = times_of(body, headers_of(request.scope), limits)
+    options = options_of(body, headers_of(request.scope), limits)
     pending = database.search(
         body.index,
         text=body.text,
@@ -53,10 +53,10 @@ async def search(
         vector=body.vector,
         limit=body.limit,
         consistency=body.consistency,
-        as_of=times.as_of,
-        session=times.session,
+        as_of=options.as_of,
+        session=options.session,
         max_staleness_ms=body.max_staleness_ms,
-        timeout_ms=times.timeout_ms,
+        timeout_ms=options.timeout_ms,
         client=caller_of(request.scope).client_info(),
     )
     result = await while_connected(request.receive, pending)
