@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from cluster_core.common.resources.memory import Reservation
 
-__all__ = ["Addition", "Edit", "GraphCatalog", "GraphEntry", "Part"]
+__all__ = ["GRAPH_MEMORY", "Addition", "Edit", "GraphCatalog", "GraphEntry", "Part"]
+
+GRAPH_MEMORY: Final = "memory for named graphs"
+"""The resource in the report of a shortage. Servers of other releases compare it."""
 
 
 class GraphEntry(msgspec.Struct, array_like=True, frozen=True):

@@ -20,7 +20,7 @@ import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.named_graphs import Edit, GraphEntry, Part
+from cluster_core.common.named_graphs import GRAPH_MEMORY, Edit, GraphEntry, Part
 from cluster_core.common.ports import Random
 from cluster_core.common.resources.memory import SETTING, MemoryBudget
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
@@ -228,7 +228,7 @@ class NamedGraphs:
         if (used := self._memory.used_bytes["named_graphs"]) + size_bytes <= limit:
             return
         holdings = self._memory.holdings("named_graphs")
-        self._memory.shortages.note(name, "memory for named graphs", holdings)
+        self._memory.shortages.note(name, GRAPH_MEMORY, holdings)
         if not fits_reserve(holdings, OWNER.get().tenant, size_bytes, limit):
             detail = (
                 f"the named graphs on this server may take {limit:,} bytes, and have {used:,}, so "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cluster_core.common.named_graphs import GRAPH_MEMORY
 from cluster_core.common.resources.tenants import REPORTED_S
 from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
@@ -21,7 +22,7 @@ def limit_reached(facts: Facts) -> Iterator[Issue]:
             if shortage.user and facts.shows_users:
                 holder = f"user {shortage.user} in {holder}"
             remedy, command = "End the transactions", "kotoba transactions"
-            if shortage.resource.endswith("named graphs"):
+            if shortage.resource == GRAPH_MEMORY:
                 remedy = "Drop the graphs"
                 command = f"kotoba --database {shortage.database} cypher 'CALL gds.graph.list()'"
             yield Issue(
