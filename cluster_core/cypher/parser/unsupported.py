@@ -58,6 +58,7 @@ _NAMES: Final = {
     **dict.fromkeys(("uuid(", "uuid."), _NO_UUIDS),
     "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
+    "dbms.setDefaultDatabase": "write ALTER USER … SET HOME DATABASE for each user",
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",

@@ -82,6 +82,7 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CALL apoc.periodic.submit('a', 'b')", "IN TRANSACTIONS"),
         ("RETURN apoc.bitwise.op(1, 2, 3)", "part of APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
+        ("CALL dbms.setDefaultDatabase('shop')", "SET HOME DATABASE"),
         ("CALL db.createUniquePropertyConstraint('a', ['A'], ['a'], '')", "CREATE CONSTRAINT"),
         ("CALL db.index.fulltext.createNodeIndex('a', ['A'], ['a'])", "CREATE FULLTEXT INDEX"),
         ("CALL dbms.procedures()", "SHOW PROCEDURES"),
