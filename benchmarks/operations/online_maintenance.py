@@ -100,16 +100,6 @@ def measure(folder: Path, scale: float, partitions: int) -> list[Step]:
         steps[-1].seconds, steps[-1].peak_mib = time.monotonic() - began, max(peak_mib(cluster))
         say(_row(steps[-1]))
 
-    def join() -> None:
-        cluster.start(cluster.add().node_id)
-        cluster.wait_settled(_SETTLE_S)
-        with Client(cluster.urls[0]) as server:  # that covers only the default database
-            deadline = time.monotonic() + _SETTLE_S
-            while server.request("GET", "/v1/rebalance")["replicas_left"]:
-                if time.monotonic() > deadline:
-                    raise TimeoutError("the replicas were not rebalanced")
-                time.sleep(1)
-
     with closing(database), ExitStack() as stack:
 
         def client(name: str, timeout_s: float | None = None) -> Client:
@@ -133,12 +123,9 @@ def measure(folder: Path, scale: float, partitions: int) -> list[Step]:
             load("shop", "Customer", _LARGE)
             counts = client("shop", _SETTLE_S).cypher(_COUNTS).rows
         with step("Adding a server"):
-            join()
+            database.add_servers(1)
         with step("Replacing a dead server"):
-            cluster.kill("node3")
-            database.command("members", "remove", "node3", "--force")
-            del cluster.nodes["node3"]
-            join()
+            database.replace_server("node3")
         with step("Backup"):
             database.command("backup", str(backups), "--share=1")
         with step("Restore"):

@@ -3,7 +3,9 @@
 import pytest
 
 from benchmarks.availability import hub_deletion
-from benchmarks.operations import maintenance_cost, online_maintenance
+from benchmarks.operations import online_maintenance
+from benchmarks.operations.maintenance_cost import main as maintenance_cost
+from benchmarks.operations.maintenance_cost.steps import STEPS
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 
@@ -28,8 +30,11 @@ def test_no_request_fails_beside_any_operation(tmp_path):
     )
 
 
-def test_every_operation_on_one_server_has_a_cost(tmp_path):
-    steps = maintenance_cost.measure(tmp_path, 0.002)
-    assert len(list(maintenance_cost.report(steps))) == 2 + len(steps) == 13
+def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path):
+    first = maintenance_cost.measure(tmp_path, 0.002, [*STEPS][2:]).costs
+    journal = maintenance_cost.measure(tmp_path, 0.002)
+    assert [*journal.costs.items()][:2] == [*first.items()]
+    assert len(list(maintenance_cost.report(journal))) == 2 + len(STEPS) == 20
     # The restart must not lose the CPU time of the server that it stops.
-    assert [step for step in steps if min(step.cpu_s, step.peak_mib, step.disk_mib) <= 0] == []
+    costs = journal.costs.values()
+    assert [cost for cost in costs if min(cost.cpu_s, cost.server_mib, cost.disk_mib) <= 0] == []

@@ -16,11 +16,13 @@ from typing import Final
 from benchmarks.harness.cypher.background import write, writing
 from benchmarks.harness.cypher.database import TIMEOUT_MS, Bolt, Http, Refused, Rows
 from benchmarks.harness.cypher.shop import Table, write_csv
+from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run, node_environment
 
 __all__ = ["Kotoba", "KotobaOverBolt"]
 
 _WAIT_S: Final = 600.0
+_REBALANCE_S: Final = 86_400.0
 _POLL_S: Final = 0.2
 _POLLS_PER_STATEMENT: Final = 10
 """A small graph is cached only when a statement needs it. More of them would slow down a build."""
@@ -76,6 +78,26 @@ class Kotoba:
         command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
         command += ["--url", self.cluster.urls[0], *arguments]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
+
+    def add_servers(self, count: int) -> None:
+        """Start new servers, and wait until the replicas of all databases have moved."""
+        for _ in range(count):
+            self.cluster.start(self.cluster.add().node_id)
+        self.cluster.wait_settled(_REBALANCE_S)  # covers only the default database
+        deadline = time.monotonic() + _REBALANCE_S
+        with Client(self.cluster.urls[0]) as client:
+            while client.request("GET", "/v1/rebalance")["replicas_left"]:
+                if time.monotonic() > deadline:
+                    raise TimeoutError("the replicas were not rebalanced")
+                time.sleep(1)
+
+    def replace_server(self, name: str) -> None:
+        """Kill a server other than the first, force it out, and add a new one."""
+        self.cluster.kill(name)
+        self.command("members", "remove", name, "--force")
+        self.cluster.wipe(name)
+        del self.cluster.nodes[name]
+        self.add_servers(1)
 
     def constrain(self, label: str) -> None:
         """Make ``id`` unique among the nodes with ``label``, and wait until that is enforced."""

@@ -9,15 +9,25 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
-__all__ = ["DAYS", "Table", "generate", "sizes", "write_csv"]
+__all__ = [
+    "CHANNELS",
+    "DAYS",
+    "GOODS",
+    "MATERIALS",
+    "REGIONS",
+    "Table",
+    "generate",
+    "sizes",
+    "write_csv",
+]
 
 DAYS: Final = 1_000
 _SIZES: Final = {"Customer": 20_000, "Product": 30_000, "Purchase": 150_000, "Category": 400}
 _SIZE_MIN: Final = 40
-_REGIONS: Final = ("north", "east", "south", "west", "centre", "islands")
-_CHANNELS: Final = ("web", "app", "store", "phone")
-_MATERIALS: Final = ("oak", "steel", "linen", "glass", "copper", "wool", "bamboo", "stone")
-_GOODS: Final = ("lamp", "table", "kettle", "shelf", "blanket", "vase", "clock", "stool", "tray")
+REGIONS: Final = ("north", "east", "south", "west", "centre", "islands")
+CHANNELS: Final = ("web", "app", "store", "phone")
+MATERIALS: Final = ("oak", "steel", "linen", "glass", "copper", "wool", "bamboo", "stone")
+GOODS: Final = ("lamp", "table", "kettle", "shelf", "blanket", "vase", "clock", "stool", "tray")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +58,14 @@ def generate(scale: float, seed: int = 0) -> list[Table]:
 def _nodes(random: Random, counts: dict[str, int]) -> list[Table]:
     pick, between = random.choice, random.randint
     customers = [
-        (n, f"customer {n}", pick(_REGIONS), between(1940, 2005)) for n in range(counts["Customer"])
+        (n, f"customer {n}", pick(REGIONS), between(1940, 2005)) for n in range(counts["Customer"])
     ]
     products = [
-        (n, f"{pick(_MATERIALS)} {pick(_GOODS)} {n}", between(100, 50_000) / 100)
+        (n, f"{pick(MATERIALS)} {pick(GOODS)} {n}", between(100, 50_000) / 100)
         for n in range(counts["Product"])
     ]
     purchases = [
-        (n, random.randrange(DAYS), pick(_CHANNELS), between(500, 90_000))
+        (n, random.randrange(DAYS), pick(CHANNELS), between(500, 90_000))
         for n in range(counts["Purchase"])
     ]
     categories = [(n, f"category {n}") for n in range(counts["Category"])]
