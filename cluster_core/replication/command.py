@@ -42,6 +42,11 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     """Like ``puts``, for the GATHERED family. They are kept until the partition's mode changes."""
     table: bytes = b""
     """An SST file, which is ingested before everything else."""
+    garbage: list[bytes] | None = None
+    """Prefixes of the keys of ``table`` that have garbage, for the GC journal; None if unknown.
+
+    On the command that begins a load, an empty list says that no replica will ignore them.
+    """
 
 
 encode_command = msgspec.msgpack.Encoder().encode

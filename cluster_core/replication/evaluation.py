@@ -420,6 +420,7 @@ class Draft:
         "_cleared",
         "_deletes",
         "_evaluation",
+        "_garbage",
         "_gathered",
         "_horizon",
         "_prepared",
@@ -450,6 +451,7 @@ class Draft:
         self._horizon: Timestamp = 0
         self._gathered: list[bytes] = []
         self._table = b""
+        self._garbage: list[bytes] | None = None
 
     def __bool__(self) -> bool:
         return bool(self._puts or self._deletes or self._cleared or self._gathered or self._table)
@@ -583,11 +585,16 @@ class Draft:
         assert self._evaluation.mode.name == "restoring"
         self._gathered += chunks
 
-    def ingest(self, table: bytes) -> None:
-        """Like :meth:`load`, for an SST file."""
+    def ingest(self, table: bytes, garbage: list[bytes]) -> None:
+        """Like :meth:`load`, for an SST file. ``garbage`` is as in :class:`Command`."""
         assert self._evaluation.mode.name == "restoring"
         assert not self._table
-        self._table = table
+        self._table, self._garbage = table, garbage
+
+    def journal_load(self) -> None:
+        """Have replicas keep their GC journals through the load that this command begins."""
+        assert self._evaluation.mode.name == "restoring"
+        self._garbage = []
 
     def prepare(self, intent: Intent) -> None:
         """Add ``intent``, and hold its locks from now on."""
@@ -659,6 +666,7 @@ class Draft:
                 self._cleared,
                 self._gathered,
                 self._table,
+                self._garbage,
             )
         )
 

@@ -28,6 +28,7 @@ from cluster_core.raft import (
     decode_configuration,
 )
 from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
+from cluster_core.replication import gc_journal
 from cluster_core.replication.applied_catalogs import AppliedCatalogs
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
@@ -548,7 +549,7 @@ class Replica:
                 self.bytes_applied += len(entry.data)
                 command = decode_command(entry.data)
                 if command.table:
-                    self._ingest(batch, command.table)
+                    self._ingest(batch, command)
                 self._apply_command(batch, command)
                 if self.group == META_GROUP:
                     self._note_placement_changes(command)
@@ -559,13 +560,16 @@ class Replica:
             self._settle_proposal(entry)
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
 
-    def _ingest(self, batch: Batch, table: bytes) -> None:
+    def _ingest(self, batch: Batch, command: Command) -> None:
         """Ingest an SST file, which splits the batch.
 
         A crash may keep only the first part, so that part records its own applied index.
         """
         batch.put(DATA, *applied_state(self.group, self.applied - 1, self.applied_timestamp))
-        batch.ingest(table)
+        gc_journal.note_file(
+            batch, self.group, command.garbage, index=self.applied, horizon=self.horizon
+        )
+        batch.ingest(command.table)
         self.tables_applied += 1
         self._record_cache.begin(self.group)
 
@@ -591,6 +595,8 @@ class Replica:
         for begin, end in command.cleared:
             batch.delete_range(DATA, begin, end)
             self._record_cache.begin(self.group)
+        if command.garbage is not None and not command.table:
+            gc_journal.begin_load(batch, self.group, self.mode.turn)
         if command.prepared:
             self._index_intents(command)
         for transaction, commit in command.resolved:
@@ -625,7 +631,7 @@ class Replica:
         if self.mode.name == "restoring":
             prefix = keys.group_prefix(self.group)
             batch.delete_range(GATHERED, prefix, keys.after(prefix))
-            batch.delete(RAFT, keys.journal_marker(self.group))  # SST files bypass the journal
+            gc_journal.end_load(self._engine, batch, self.group, self.mode.turn)
         self.mode = mode
         self.await_applied()
 

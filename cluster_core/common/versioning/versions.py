@@ -19,6 +19,9 @@ ALIASES: Final = 13
 CLONES: Final = 13
 """A restore whose source is a live database of the same cluster."""
 
+JOURNALED_LOADS: Final = 13
+"""Every replica notes ``Command.garbage`` in its GC journal."""
+
 READ_COMMITTED: Final = 12
 """A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
 

@@ -153,11 +153,11 @@ class Merge:
         self.last = max(last, keys.table_prefix(group, stretch[0]))
         self._parts = self._merged(engine.scan(GATHERED, prefix + stretch[0], prefix + stretch[1]))
 
-    def take(self) -> Iterable[Pair] | None:
+    def take(self) -> PairBatch | tuple[()] | None:
         """Return one time slice's worth of pairs, possibly empty, or None at the end."""
         return next(self._parts, None)
 
-    def _merged(self, chunks: Iterator[Pair]) -> Iterator[Iterable[Pair]]:
+    def _merged(self, chunks: Iterator[Pair]) -> Iterator[PairBatch | tuple[()]]:
         waiting, size = _Waiting(), 0
         read: list[PairBatch] = []
         for name, chunk in chunks:

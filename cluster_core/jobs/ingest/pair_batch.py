@@ -27,6 +27,7 @@ from cluster_core.jobs.ingest.byte_matrix import (
     side_by_side,
     strings_in,
 )
+from cluster_core.storage.keys import TIMESTAMP_BYTES
 
 __all__ = ["PairBatch"]
 
@@ -186,6 +187,21 @@ class PairBatch:
         are_first = np.ones(len(self), bool)
         are_first[1:] = self._keys[1:] != self._keys[:-1]
         return self if are_first.all() else self[are_first]
+
+    def garbage_candidates(self) -> PairBatch:
+        """Keep the tombstones and the versions that share a user key, given distinct keys.
+
+        The first and last pair are kept too, since they may share one with another batch.
+        """
+        if not self:
+            return self
+        rows, user_sizes = (
+            self._matrix,
+            np.strings.str_len(self._keys) - len(_MARK) - TIMESTAMP_BYTES,
+        )
+        is_shared = np.ones(len(self) + 1, bool)
+        is_shared[1:-1] = (rows[1:] != rows[:-1]).argmax(axis=1) >= user_sizes[1:]
+        return self[is_shared[:-1] | is_shared[1:] | (self._values == b"")]
 
     def by_prefix(self, size: int) -> Iterator[tuple[bytes, PairBatch]]:
         """Group by the first ``size`` bytes of the key."""

@@ -20,6 +20,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
+from cluster_core.common.versioning.versions import JOURNALED_LOADS
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -179,6 +180,8 @@ class IngestPartitions:
             tables = (*_GRAPH, *_REQUESTS) if request.forgets else _GRAPH
         draft = self._draft(replica)
         draft.enter(request.mode)
+        if request.mode.name == "restoring" and self.cluster_version() >= JOURNALED_LOADS:
+            draft.journal_load()
         for table in tables:
             prefix = keys.table_prefix(request.group, table)
             draft.clear(prefix, keys.after(prefix))

@@ -23,6 +23,7 @@ from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.gc_journal import GarbageFinder
 from cluster_core.replication.messaging.methods import RAW, Method
 from cluster_core.replication.router import confirm
 
@@ -86,12 +87,13 @@ class SstBuilder:
         await self._until_uncrowded()
         async with self._under_way:
             place = self._place(request)
-            table, is_last = await self._next_table(place.merge)
+            garbage = GarbageFinder(request.last)
+            table, is_last = await self._next_table(place.merge, garbage)
             replica, evaluation = self._partitions.restoring(request.group, request.turn)
             _require_same(evaluation, place.evaluation)
             if table:
                 await self._partitions.propose(
-                    request.group, request.turn, lambda to: to.ingest(table)
+                    request.group, request.turn, lambda to: to.ingest(table, garbage.prefixes)
                 )
             else:
                 await confirm(replica)
@@ -118,7 +120,7 @@ class SstBuilder:
         merge = Merge(self._engine, asked.group, STRETCHES[asked.stretch], asked.last)
         return _Place(asked, evaluation, merge)
 
-    async def _next_table(self, merge: Merge) -> tuple[bytes, bool]:
+    async def _next_table(self, merge: Merge, garbage: GarbageFinder) -> tuple[bytes, bool]:
         """Return the next file (empty if no key was reached) and whether it is the last."""
         began, is_last = merge.taken_bytes, False
         with self._engine.table() as draft:
@@ -126,7 +128,9 @@ class SstBuilder:
                 if (pairs := merge.take()) is None:
                     is_last = True
                     break
-                draft.add(pairs)
+                if pairs:
+                    draft.add(pairs)
+                    garbage.add(pairs.garbage_candidates())
                 if merge.taken_bytes >= began + TABLE_BYTES:
                     break
                 await give_way()

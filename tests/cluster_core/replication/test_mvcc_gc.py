@@ -13,6 +13,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.graph.model.records import VERTEX, is_first_version, next_record, record_version
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication import gc_journal, mvcc_gc
 from cluster_core.replication.evaluation import HISTORY
 from cluster_core.replication.mvcc_gc import (
@@ -305,3 +306,36 @@ def test_collection_speeds_up_with_its_backlog() -> None:
     speedups = [collector._speedup(1, 1 + behind * advance) for behind in (1, 2, 3, 100)]
     assert speedups == [1, 4, 9, mvcc_gc.SPEEDUP_MAX]
     assert collector._speedup(0, 100 * advance) == 1, "a first pass has no known backlog"
+
+
+@pytest.mark.parametrize("limit", [2, 1_000])
+@pytest.mark.parametrize("files", [1, 3, 40])
+def test_the_listed_garbage_of_files_is_all_that_a_full_pass_collects(
+    files: int, limit: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gc_journal, "PREFIXES_MAX", limit)
+    random = Random(files)
+    written = {(random.randrange(40), time): random.random() < 0.8 for time in range(1, 50)}
+    engine, prefix = engine_with(written), keys.group_prefix(GROUP)
+    pairs = PairBatch.of(list(engine.scan(DATA, prefix, keys.after(prefix))))
+    batch, last = engine.batch(), b""
+    for index, file in enumerate(pairs.cut(files)):
+        finder, last = gc_journal.GarbageFinder(last), file.key(-1)
+        for part in file.cut(3):
+            finder.add(part.garbage_candidates())
+        assert len(finder.prefixes) <= limit
+        gc_journal.note_file(batch, GROUP, finder.prefixes, index=index, horizon=0)
+    engine.write(batch)
+    for horizon in (20, 50):
+        retained = list(kept_pairs(engine, GROUP, horizon))
+        collection = GcPass(engine, GROUP, horizon, is_full=False)
+        while collection.step():
+            pass
+        assert everything(engine) == retained
+
+
+def test_a_file_without_history_lists_no_garbage() -> None:
+    pairs = PairBatch.of(everything(engine_with({(number, 5): True for number in range(20)})))
+    finder = gc_journal.GarbageFinder()
+    finder.add(pairs.garbage_candidates())
+    assert finder.prefixes == []

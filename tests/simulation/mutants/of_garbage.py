@@ -7,8 +7,6 @@ import pytest
 from cluster_core.common.ports import RAFT, Batch
 from cluster_core.replication import gc_journal
 from cluster_core.replication import replica as replica_module
-from cluster_core.replication.mode import Mode
-from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots.staging import Staging
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Everywhere, Mutant
@@ -47,13 +45,12 @@ def trusts_journal_after_a_snapshot(patch: pytest.MonkeyPatch) -> None:
 
 def trusts_journal_after_a_load(patch: pytest.MonkeyPatch) -> None:
     """The journal stays marked as complete, although SST files have bypassed it."""
-    enter = Replica._enter
+    patch.setattr(gc_journal, "end_load", lambda *_: None)
 
-    def marking(self: Replica, batch: Batch, mode: Mode) -> None:
-        enter(self, batch, mode)
-        batch.put(RAFT, keys.journal_marker(self.group), b"")
 
-    patch.setattr(Replica, "_enter", marking)
+def lists_no_garbage_of_files(patch: pytest.MonkeyPatch) -> None:
+    """A leader takes loaded data to have no history."""
+    patch.setattr(gc_journal.GarbageFinder, "add", lambda *_: None)
 
 
 MUTANTS = [
@@ -74,6 +71,11 @@ MUTANTS = [
             "a full pass follows a snapshot",
             garbage.garbage_by_snapshot,
         ),
-        (trusts_journal_after_a_load, "a full pass follows a load", garbage.garbage_by_load),
+        (
+            trusts_journal_after_a_load,
+            "a full pass follows an earlier release's load",
+            garbage.garbage_by_older_load,
+        ),
+        (lists_no_garbage_of_files, "an SST file lists its garbage", garbage.garbage_by_load),
     )
 ]

@@ -6,7 +6,10 @@ import asyncio
 from dataclasses import replace
 from typing import Final
 
+import pytest
+
 from cluster_core.common.ports import DATA
+from cluster_core.jobs.ingest import partitions
 from cluster_core.replication import gc_journal
 from cluster_core.storage import keys
 from tests.cluster_core.replication.retained import kept_pairs
@@ -22,6 +25,7 @@ __all__ = [
     "cypher",
     "garbage_by_load",
     "garbage_by_log",
+    "garbage_by_older_load",
     "garbage_by_snapshot",
 ]
 
@@ -105,3 +109,11 @@ async def garbage_by_load(world: World) -> None:
     await begin(world.nodes[0])
     await come_to(world, "done")
     await _end(world, watch)
+
+
+async def garbage_by_older_load(world: World) -> None:
+    """An earlier release ingests the files, and the upgrade comes before the end of the load."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(partitions, "JOURNALED_LOADS", 1_000)
+        patch.setattr(gc_journal, "note_file", lambda *_, **__: None)
+        await garbage_by_load(world)

@@ -39,4 +39,5 @@ def unnamed_keys(engine: Engine, group: GroupId) -> set[bytes]:
             previous = key[:-8]
     journal = keys.table_prefix(group, keys.JOURNAL)
     entries = engine.scan(RAFT, journal, keys.after(journal))
-    return found.difference(*(gc_journal.decode_entry(entry) for _, entry in entries))
+    named = {prefix for _, entry in entries for prefix in gc_journal.decode_entry(entry)}
+    return {key for key in found - named if named.isdisjoint(key[:end] for end in range(len(key)))}

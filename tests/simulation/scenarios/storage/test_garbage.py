@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from cluster_core.jobs.ingest import partitions
 from cluster_core.replication import mvcc_gc
 from cluster_core.replication.mvcc_gc import GcPass
 from tests.simulation.harness.world import World, play
@@ -41,7 +42,7 @@ async def populate(world: World) -> None:
     await asyncio.sleep(RETENTION_S + 2)
 
 
-@pytest.mark.parametrize("way", ["log", "snapshot", "load"])
+@pytest.mark.parametrize("way", ["log", "snapshot", "load", "older_load"])
 def test_no_garbage_is_left(way: str) -> None:
     play(1, getattr(garbage, f"garbage_by_{way}"), config=CONFIG)
 
@@ -74,7 +75,23 @@ def test_passes_are_full_while_an_earlier_release_may_open_the_store(examined, m
     play(1, scenario, nodes=1, config=CONFIG)
 
 
-def test_loaded_data_is_read_once_after_the_retention_period(examined) -> None:
+def test_no_full_pass_follows_a_load(examined) -> None:
+    async def scenario(world: World) -> None:
+        await backed_up(world)
+        await begin(world.nodes[0])
+        await come_to(world, "done")
+        await world.nodes[0].crash()
+        examined.clear()
+        await settle(world, 2 * RETENTION_S)
+        assert examined
+        assert not any(is_full for is_full, _, _ in examined)
+
+    play(1, scenario, config=CONFIG)
+
+
+def test_a_load_in_a_mixed_cluster_is_read_once_after_the_retention(examined, monkeypatch) -> None:
+    monkeypatch.setattr(partitions, "JOURNALED_LOADS", 1_000)
+
     async def scenario(world: World) -> None:
         await backed_up(world)
         await begin(world.nodes[0])
