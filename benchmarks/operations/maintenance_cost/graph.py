@@ -157,7 +157,7 @@ def _uniform(seed: str, rows: Array) -> Array:
     bits: Array = (rows.astype(np.uint64) + (crc32(seed.encode()) << 32)) * 0x9E3779B97F4A7C15
     bits = (bits ^ bits >> 30) * 0xBF58476D1CE4E5B9
     bits = (bits ^ bits >> 27) * 0x94D049BB133111EB
-    return ((bits ^ bits >> 31) >> 11) / (1 << 53)
+    return np.asarray((bits ^ bits >> 31) >> 11, np.float64) / (1 << 53)
 
 
 def _integers(seed: str, start: int, stop: int) -> Column:
