@@ -187,7 +187,7 @@ class ReplicationConfig:
     consistency_check_share: float = _setting(0.01, Subject.STORAGE, gt=0, le=1)
     """Share of one core that all consistency checks together may use.
 
-    The default is about 5,000 pairs/s."""
+    The default is about 7,500 pairs/s."""
     moves_max: int = 8
     """Partitions that the rebalancer moves at a time."""
     snapshots_incoming_max: int = 2

@@ -5,7 +5,9 @@ permanently, and serve wrong reads.
 
 **Checkpoint.** The leader appends a no-op log entry. At that index all replicas have the same
 retained state (``mvcc_gc.py``). Each opens a scan there, hashes it in the background with a small
-share of a core, and reports the digest to the leader.
+share of a core, and reports the digest to the leader. A large partition takes many checkpoints, one
+for each range (``range_digest.py``). The next follows as soon as all connected replicas agree, and
+otherwise after the interval: a replica that is still hashing would skip it.
 
 **Verdict.** If a quorum of voters agrees on a digest, every replica with another digest has
 diverged. Without such a quorum no replica is blamed, so a quorum of healthy replicas always
@@ -27,24 +29,24 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
-from hashlib import sha256
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.config import ReplicationConfig
-from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
+from cluster_core.common.ports import RAFT, Engine, Random
 from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.scheduling.supervision import report_failure, spawn
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, title_of
+from cluster_core.common.versioning.versions import RANGE_CHECKS
 from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.graph.model.events import EventType
-from cluster_core.raft.messages import CHECKPOINT
+from cluster_core.raft.messages import CHECKPOINT, Entry
 from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
-from cluster_core.replication.mvcc_gc import RetainedVersionFilter
+from cluster_core.replication.range_digest import WHOLE_GROUP, RangeDigest, encode_range
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 
@@ -52,18 +54,15 @@ __all__ = ["ConsistencyChecker"]
 
 log = logging.getLogger("kotoba.consistency_check")
 
-PAIR_S: Final = 2e-6
-BYTE_S: Final = 3e-9
-"""The cost of reading and hashing a pair and a byte; 2.1 us were measured for 120-byte pairs. Work
-is estimated, not timed, because the event loop's clock gives the start of the turn.
-"""
+RANGE_BYTES: Final = 512 << 20
+"""The size of a range, before it is multiplied by the CPU share. It takes 10 to 20 seconds."""
 
 STEP_S: Final = 0.000_5
 """The amount of work between two pauses."""
 
 PENDING_MAX: Final = 8
 """The most checkpoints that may wait, each with an open scan; further ones are skipped. A server
-starts no check while it has one to read, so there is at most one per leading server.
+starts no check while it has one of its own to read, so there is about one per leading server.
 """
 
 LOOK_S: Final = 0.5
@@ -94,10 +93,9 @@ class _Checkpoint(msgspec.Struct, frozen=True):
 
     replica: Replica
     index: int
-    horizon: Timestamp
     turn: int
     """The turn of the replica's mode."""
-    scan: Scan
+    range: RangeDigest
 
 
 _REPORT: Final = Method("compare.report", _Report, EMPTY)
@@ -124,7 +122,9 @@ class ConsistencyChecker:
         rebuild: Callable[[Replica, ReplicaId], None],
         publish: Callable[[EventType, NodeId, GroupId], None],
         record: Callable[[float], Awaitable[None]],
+        cluster_version: Callable[[], int],
     ) -> None:
+        self._cluster_version = cluster_version
         self._host = host
         self._rpc = rpc
         self._engine = engine
@@ -140,6 +140,8 @@ class ConsistencyChecker:
         self._waiting: asyncio.Future[None] | None = None
         self._own: dict[GroupId, int] = {}
         """The last checkpoint that each local replica has hashed."""
+        self._rests: dict[GroupId, bytes] = {}
+        """The start of the range after that checkpoint's, where any new leader continues."""
         self._digests: dict[GroupId, tuple[int, dict[ReplicaId, bytes]]] = {}
         """The digests reported for the newest checkpoint of each group that this server leads."""
         self._distrusted: set[GroupId] = set()
@@ -208,6 +210,7 @@ class ConsistencyChecker:
         for group in groups:
             self._due.pop(group, None)
             self._own.pop(group, None)
+            self._rests.pop(group, None)
             self._digests.pop(group, None)
         self._distrusted.difference_update(groups)
         self._unrecorded.difference_update(groups)
@@ -232,6 +235,7 @@ class ConsistencyChecker:
         """Start the most overdue check, unless one is running.
 
         Every group thus gets its turn, even if checking all takes longer than the interval.
+        Ranges queue behind those of other leaders, so that the leaders take turns too.
         """
         interval = self._config.consistency_check_interval_ms / 1000
         replicas = self._host.replicas
@@ -242,7 +246,9 @@ class ConsistencyChecker:
                 self._due[group] = now + interval * self._random.uniform(0.5, 1.0)
         if min(self._due.values(), default=math.inf) > now:
             return
-        if any(replica.comparing for replica in replicas.values()):
+        has_ranges = self._cluster_version() >= RANGE_CHECKS
+        running = {group for group, replica in replicas.items() if replica.comparing}
+        if running & self._due.keys() if has_ranges else running:
             return
         for group in sorted(self._due, key=self._due.__getitem__):
             if self._due[group] > now:
@@ -250,18 +256,23 @@ class ConsistencyChecker:
             overdue = replicas.get(group)
             if overdue is not None and overdue.raft.refusal() is None:
                 self._due[group] = now + interval
-                overdue.raft.propose(b"compare", CHECKPOINT)
+                overdue.raft.propose(
+                    self._next_range(group) if has_ranges else WHOLE_GROUP, CHECKPOINT
+                )
                 self._host.mark(overdue)
                 return
 
-    def _open(self, replica: Replica, index: int) -> None:
-        """Open a scan, while the engine holds exactly the state at the checkpoint ``index``."""
+    def _next_range(self, group: GroupId) -> bytes:
+        size = math.ceil(RANGE_BYTES * self._config.consistency_check_share)
+        return encode_range(self._rests.get(group, b""), size)
+
+    def _open(self, replica: Replica, entry: Entry) -> None:
+        """Open a scan, while the engine holds exactly the state at the checkpoint ``entry``."""
         if replica.failed is not None or replica.comparing or len(self._readings) >= PENDING_MAX:
             return
         replica.comparing = True
-        prefix = keys.group_prefix(replica.group)
-        scan = self._engine.scan(DATA, prefix, keys.after(prefix))
-        self._readings.append(_Checkpoint(replica, index, replica.horizon, replica.mode.turn, scan))
+        digest = RangeDigest(self._engine, replica.group, replica.horizon, entry.data)
+        self._readings.append(_Checkpoint(replica, entry.index, replica.mode.turn, digest))
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
@@ -271,31 +282,29 @@ class ConsistencyChecker:
             while not self._readings:
                 self._waiting = asyncio.get_running_loop().create_future()
                 await self._waiting
-            reading = self._readings.popleft()
-            try:
-                digest = await self._read(reading)
-            except KotobaError as error:
-                log.debug("group %d is not compared: %s", reading.replica.group, error.detail)
-                continue
-            except Exception:
-                report_failure(log, "group %d cannot be read", reading.replica.group)
-                continue
-            finally:
-                reading.replica.comparing = False
-            self.compared += 1
-            await self._report(reading, digest)
+            await self._compare(self._readings.popleft())
+
+    async def _compare(self, reading: _Checkpoint) -> None:
+        """Hash and report a checkpoint. Its scan is released on return."""
+        try:
+            digest = await self._read(reading)
+        except KotobaError as error:
+            log.debug("group %d is not compared: %s", reading.replica.group, error.detail)
+            return
+        except Exception:
+            report_failure(log, "group %d cannot be read", reading.replica.group)
+            return
+        finally:
+            reading.replica.comparing = False
+        self.compared += 1
+        self._rests[reading.replica.group] = reading.range.rest
+        await self._report(reading, digest)
 
     async def _read(self, reading: _Checkpoint) -> bytes:
         """Hash the retained state. Raises if the scan or the replica fails."""
-        replica, of_all = reading.replica, sha256()
-        keeps = RetainedVersionFilter(self._engine, replica.group, reading.horizon)
-        work = 0.0
-        while pairs := reading.scan.fetch():
-            for key, value in pairs:
-                work += PAIR_S + BYTE_S * len(value)
-                if keeps(key, value):
-                    of_all.update(len(key).to_bytes(4, "big") + key)
-                    of_all.update(len(value).to_bytes(4, "big") + value)
+        replica, work = reading.replica, 0.0
+        while cost_s := reading.range.step():
+            work += cost_s
             if work >= STEP_S:
                 share = self._config.consistency_check_share
                 await self._host.pacer.rest("consistency_checks", work, ceiling=share, floor=share)
@@ -304,7 +313,7 @@ class ConsistencyChecker:
         if replica.mode.turn != reading.turn:
             # The filter looks up version pointers in the present, where they may have been emptied.
             raise Unavailable("its mode has changed since the checkpoint")
-        return of_all.digest()
+        return reading.range.digest()
 
     async def _report(self, reading: _Checkpoint, digest: bytes) -> None:
         """Send the digest to the current leader, if there is one, in up to ``ASK_TRIES`` tries."""
@@ -342,6 +351,15 @@ class ConsistencyChecker:
             self._digests[report.group] = (report.index, digests)
         digests[report.replica] = report.digest
         self._judge(replica, report.index, digests)
+        is_unfinished = report.group in self._due and self._rests.get(report.group)
+        if is_unfinished and self._all_agree(replica, digests):
+            self._due[report.group] = -math.inf
+
+    def _all_agree(self, replica: Replica, digests: dict[ReplicaId, bytes]) -> bool:
+        connected = {self._host.node_id, *self._rpc.peers}
+        members = replica.raft.configuration.members
+        awaited = {member for member in members if replica.members.get(member) in connected}
+        return awaited <= digests.keys() and len(set(digests.values())) == 1
 
     def _judge(self, replica: Replica, index: int, digests: dict[ReplicaId, bytes]) -> None:
         """Blame the replicas that differ from an agreeing quorum, if there is such a quorum."""

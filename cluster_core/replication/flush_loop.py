@@ -41,7 +41,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.raft import LostEntries, Ready, SnapshotNeeded
-from cluster_core.raft.messages import Message
+from cluster_core.raft.messages import Entry, Message
 from cluster_core.replication.commit_notices import CommitNotices
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.replica_set import ReplicaSet
@@ -129,7 +129,7 @@ class FlushLoop(ReplicaSet):
         self.syncs: Final = Durations()
         self.flushes: Final = Durations()
         self.on_snapshot_needed: Callable[[Replica, SnapshotNeeded], None] = _ignore
-        self.on_checkpoint: Callable[[Replica, int], None] = lambda replica, index: None
+        self.on_checkpoint: Callable[[Replica, Entry], None] = lambda replica, entry: None
         """Called while the engine holds exactly a replica's state at a checkpoint."""
         self.on_difference: Callable[[Replica], None] = lambda replica: None
         """Called with a replica that has been marked as diverged."""
@@ -241,7 +241,7 @@ class FlushLoop(ReplicaSet):
             self.on_difference(replica)
         if replica.checkpoint:
             self.on_checkpoint(replica, replica.checkpoint)
-            replica.checkpoint = 0
+            replica.checkpoint = None
         for need in ready.snapshots:
             self.on_snapshot_needed(replica, need)
         replica.finish_turn(ready)

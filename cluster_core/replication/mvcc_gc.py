@@ -173,6 +173,20 @@ class RetainedVersionFilter:
             return timestamp > self._horizon
         return table != keys.VERSION
 
+    def accept_run(self, pairs: list[tuple[bytes, bytes]]) -> bool:
+        """Pass over a run without history, which is all retained, and return True.
+
+        Otherwise each of its pairs must still be filtered.
+        """
+        first, table = pairs[0][0], pairs[-1][0][2:3]
+        if table not in keys.VERSIONED or first[2:3] != table or first[:-8] == self._filter.done:
+            return False
+        if len({key[:-8] for key, value in pairs if value}) < len(pairs):
+            return False
+        if table == keys.ENTITY and not all(is_first_version(record) for _, record in pairs):
+            return False
+        return self._filter.keeps(*pairs[-1])
+
     def _is_pointed_to(self, key: bytes, record: bytes) -> bool:
         """True if the version has its pointer, or needs none.
 

@@ -180,8 +180,8 @@ class Replica:
         self.failed: KotobaError | None = None
         """Set once the disk has failed, the server stops, or a snapshot replaces this replica."""
         self.room: Room = "enough"
-        self.checkpoint = 0
-        """The index of the checkpoint entry that ends this flush's batch, or 0."""
+        self.checkpoint: Entry | None = None
+        """The checkpoint entry that ends this flush's batch."""
         self.comparing = False
         """True while a consistency check reads this replica."""
         self.shunned: frozenset[NodeId] = frozenset()
@@ -544,7 +544,7 @@ class Replica:
             if entry.kind == CONFIGURATION:
                 self._apply_configuration(batch, entry.data)
             elif entry.kind == CHECKPOINT:
-                self.checkpoint = entry.index
+                self.checkpoint = entry
             elif entry.data:
                 self.bytes_applied += len(entry.data)
                 command = decode_command(entry.data)

@@ -351,6 +351,7 @@ class Subsystems(ABC):
             self.outgoing.rebuild,
             self.events.replica_changed,
             self.divergences.record,
+            self.router.cluster_version,
         )
 
     def _wire_database_catalog(self, meta: MetaGroup) -> None:

@@ -19,6 +19,9 @@ ALIASES: Final = 13
 CLONES: Final = 13
 """A restore whose source is a live database of the same cluster."""
 
+RANGE_CHECKS: Final = 13
+"""A checkpoint entry names a key range. An older replica would hash its whole group."""
+
 JOURNALED_LOADS: Final = 13
 """Every replica notes ``Command.garbage`` in its GC journal."""
 

@@ -15,11 +15,15 @@ import pytest
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.scheduling.pacer import Pacer
+from cluster_core.common.versioning.versions import RANGE_CHECKS
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
+from cluster_core.raft.messages import Entry
+from cluster_core.replication import consistency_check
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mode import Mode
+from cluster_core.replication.range_digest import WHOLE_GROUP
 from cluster_core.replication.watches import Watch
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
@@ -53,7 +57,9 @@ class FakeMesh(PeerRpc):
 class Leader:
     """node1 leads, with the replica 1 of the voters 1 to 3; replica 4, at node4, learns."""
 
-    def __init__(self, *, leads: bool = True, interval_ms: int = 300_000) -> None:
+    def __init__(
+        self, *, leads: bool = True, interval_ms: int = 300_000, version: int = RANGE_CHECKS
+    ) -> None:
         self.engine = MemoryEngine()
         self.rpc = FakeMesh()
         self.replica = SimpleNamespace(
@@ -85,6 +91,7 @@ class Leader:
             lambda replica, target: None,
             lambda type_, node, group: None,
             lambda deadline: asyncio.sleep(0),
+            lambda: version,
         )
 
     async def report(self, replica: int, digest: bytes, *, index: int = 7) -> None:
@@ -95,6 +102,10 @@ class Leader:
     @property
     def convicted(self) -> list[str]:
         return sorted({node for node, method, _ in self.rpc.asked if method == "compare.verdict"})
+
+
+def checkpoint(index: int, data: bytes = WHOLE_GROUP) -> Entry:
+    return Entry(index=index, term=1, data=data)
 
 
 def run(scenario: Awaitable[None]) -> None:
@@ -161,7 +172,7 @@ def test_a_digest_reflects_the_checkpoint_and_is_throttled() -> None:
         host.storage_error = None
         leader.replica.evaluation = None
         for number in (1, 2):
-            host.on_checkpoint(leader.replica, number)
+            host.on_checkpoint(leader.replica, checkpoint(number))
             batch = leader.engine.batch()
             batch.put(DATA, keys.dedupe(GROUP, b"later%d" % number), b"value")
             leader.engine.write(batch)
@@ -182,7 +193,7 @@ def test_every_group_is_checked_when_a_pass_outlasts_the_interval() -> None:
         leader = Leader(interval_ms=1_000)
         host, begun = cast("Any", leader.host), Counter[int]()
         host.storage_error = None
-        host.mark = lambda replica: host.on_checkpoint(replica, begun.total())
+        host.mark = lambda replica: host.on_checkpoint(replica, checkpoint(begun.total()))
         batch = leader.engine.batch()
         for group in range(1, 6):
             replica = SimpleNamespace(**{**vars(leader.replica), "group": group, "evaluation": ""})
@@ -202,4 +213,34 @@ def test_every_group_is_checked_when_a_pass_outlasts_the_interval() -> None:
         assert len(begun) == 5
         assert max(begun.values()) <= min(begun.values()) + 1
 
+    run(scenario())
+
+
+@pytest.mark.parametrize(("version", "checkpoints"), [(RANGE_CHECKS, 3), (RANGE_CHECKS - 1, 1)])
+def test_the_next_range_follows_the_last_report_and_no_scan_stays_open(
+    version: int, checkpoints: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        leader, proposed = Leader(interval_ms=100_000, version=version), list[bytes]()
+        host, batch = cast("Any", leader.host), leader.engine.batch()
+        for name in (b"a", b"b", b"c"):
+            batch.put(DATA, keys.dedupe(GROUP, name), b"value")
+        leader.engine.write(batch)
+        host.storage_error, leader.replica.evaluation = None, ""
+        host.mark = lambda led: host.on_checkpoint(led, checkpoint(len(proposed), proposed[-1]))
+        leader.replica.raft.refusal = lambda: None
+        leader.replica.raft.propose = lambda data, kind: proposed.append(data)
+        comparing = asyncio.ensure_future(leader.comparison.run())
+        await asyncio.sleep(101)
+        for index in range(1, checkpoints + 1):
+            for follower in (2, 3, 4):
+                assert len(proposed) == index
+                await leader.report(follower, leader.comparison._digests[GROUP][1][1], index=index)
+                await asyncio.sleep(1)
+        assert len(proposed) == checkpoints
+        assert (WHOLE_GROUP in proposed) == (version < RANGE_CHECKS)
+        assert not leader.engine._scans
+        comparing.cancel()
+
+    monkeypatch.setattr(consistency_check, "RANGE_BYTES", 1)
     run(scenario())

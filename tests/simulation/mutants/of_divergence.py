@@ -9,14 +9,17 @@ import pytest
 from cluster_core.common.ports import Batch
 from cluster_core.common.types import ReplicaId, Timestamp
 from cluster_core.raft import Raft
+from cluster_core.replication import consistency_check
 from cluster_core.replication.consistency_check import ConsistencyChecker, _Verdict
 from cluster_core.replication.mvcc_gc import RetainedVersionFilter
+from cluster_core.replication.range_digest import encode_range
 from cluster_core.replication.replica import Replica
 from tests.simulation.mutants.hunt import Mutant
 from tests.simulation.schedules.divergence import (
     COLLECTING,
     SEVERAL,
     collect_at_different_times,
+    differ_in_a_late_range,
     differ_without_a_quorum,
     lack_an_intent,
     play_compared,
@@ -66,7 +69,23 @@ def skips_a_missing_intent(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "_carry_out", careless)
 
 
+def repeats_the_first_range(patch: pytest.MonkeyPatch) -> None:
+    """Every check starts at the partition's first key."""
+    patch.setattr(consistency_check, "encode_range", lambda _, size: encode_range(b"", size))
+
+
 MUTANTS = [
+    Mutant(
+        broken=repeats_the_first_range,
+        area=AREA,
+        rule="the ranges of a check cover the partition",
+        scenario=partial(play_compared, scenario=differ_in_a_late_range, config=COLLECTING),
+        checker="liveness",
+        message="the last range is checked",
+        first=1,
+        within=3,
+        quick=False,
+    ),
     Mutant(
         broken=digests_collectable_versions,
         area=AREA,

@@ -16,6 +16,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import group_of, partition_of
+from cluster_core.replication import consistency_check
 from cluster_core.storage import keys
 from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back
@@ -34,6 +35,7 @@ __all__ = [
     "a_surplus_pair",
     "collect_at_different_times",
     "damage",
+    "differ_in_a_late_range",
     "differ_without_a_quorum",
     "distrusted",
     "followers",
@@ -215,3 +217,13 @@ async def collect_at_different_times(world: World) -> None:
     for node in world.nodes:
         assert node.cluster.node.comparison.compared > 3
         assert replica_of(node, GROUP).horizon > 0
+
+
+async def differ_in_a_late_range(world: World) -> None:
+    """The checks of a partition with many ranges reach its last table."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(consistency_check, "RANGE_BYTES", 300_000)
+        await asyncio.sleep(1)
+        victim = followers(world)[0]
+        damage(victim, lambda _: (keys.state(GROUP, b"surplus"), b"pair"))
+        await world.until(lambda: not serves(victim), 60, "the last range is checked")

@@ -20,6 +20,8 @@ from cluster_core.graph.requests.operations import BatchOperation, CreateNode, U
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.standby import protocol
+from cluster_core.raft.messages import Entry
+from cluster_core.replication.range_digest import WHOLE_GROUP
 from cluster_core.scan.plan import Get
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SIM_CONFIG, World, play
@@ -307,7 +309,7 @@ def test_a_checkpoint_is_not_hashed_across_a_change_of_mode() -> None:
         async def hash_twice(cluster: KotobaCluster) -> None:
             checker, replica = cluster.node.comparison, cluster.node.host.replicas[1]
             for has_changed in (False, True):
-                checker._open(replica, replica.applied)
+                checker._open(replica, Entry(index=replica.applied, term=1, data=WHOLE_GROUP))
                 reading, replica.comparing = checker._readings.pop(), False
                 if has_changed:
                     replica.mode = replica.mode.next("open")

@@ -19,6 +19,7 @@ from tests.simulation.schedules.divergence import (
     a_surplus_pair,
     collect_at_different_times,
     damage,
+    differ_in_a_late_range,
     differ_without_a_quorum,
     distrusted,
     followers,
@@ -105,3 +106,8 @@ def test_no_replica_is_quarantined_without_an_agreeing_quorum() -> None:
 @pytest.mark.slow
 def test_uneven_gc_progress_is_not_divergence() -> None:
     play_compared(6, collect_at_different_times, config=COLLECTING, accused=False)
+
+
+@pytest.mark.full
+def test_a_difference_in_the_last_of_many_ranges_is_found() -> None:
+    play_compared(1, differ_in_a_late_range, config=COLLECTING)
