@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -111,3 +112,16 @@ def test_a_composite_unique_index_is_declared(capsys: pytest.CaptureFixture[str]
     assert "bafya and bafyb have the same country and number" in capsys.readouterr().out
     assert kotoba("drop", "--unique", "Person", "country", "number") == 0
     assert dropped.calls[0].request.url.query == b"unique=true"
+
+
+@respx.mock
+def test_a_wait_shows_progress_and_the_time_left(monkeypatch, capsys) -> None:
+    monkeypatch.setattr("kotoba_server.cli.commands.indexes._POLL_S", 0)
+    monkeypatch.setattr("kotoba_server.importer.progress._LINE_EVERY_S", 0)
+    respx.post(f"{URL}/v1/indexes").respond(201, json=index("building"))
+    polls = [index("building") | {"population_percent": percent} for percent in (10.0, 40.0)]
+    respx.get(f"{URL}/v1/indexes").side_effect = [
+        respx.MockResponse(200, json={"indexes": [poll]}) for poll in (*polls, index("ready"))
+    ]
+    assert kotoba("add", "Person", "name", "--wait-s", "600") == 0
+    assert re.search(r"Person.name: 40 %, [\d:]+ left", capsys.readouterr().err)

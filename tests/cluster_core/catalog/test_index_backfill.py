@@ -15,6 +15,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.reports.status import IndexStatus
+from cluster_core.coordinator.statements.execution import schema
 from cluster_core.errors import InvalidRequest, NotFound, OutcomeUnknown, TooLarge
 from cluster_core.graph.requests.operations import (
     CreateEdge,
@@ -264,8 +265,23 @@ async def test_a_statement_that_waits_for_a_build_shows_its_progress(
     async with asyncio.timeout(BUILD_S):
         while True:
             shown = await cluster.execute_cypher("SHOW TRANSACTIONS YIELD statusDetails")
-            if ["Building index unique_A_p: 75.0%"] in shown.rows:
+            if "Building index unique_A_p: 75.0%" in [
+                str(row[0]).split(",")[0] for row in shown.rows
+            ]:
                 break
             await asyncio.sleep(0.02)
     claims.release()
     await waiting
+
+
+async def test_a_constraint_outlasts_the_timeout_of_its_statement(cluster: KotobaCluster) -> None:
+    await execute(cluster, [CreateNode(("A",), {"p": 1})])
+    claims = HeldUp(cluster.node.default._index_builder._unique._claims, "send")
+    statement = "CREATE CONSTRAINT a IF NOT EXISTS FOR (a:A) REQUIRE a.p IS UNIQUE"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(schema, "LAST_POLL_MS", 1 << 30)
+        with pytest.raises(OutcomeUnknown, match=r"Building index a: .*%.* IF NOT EXISTS"):
+            await cluster.execute_cypher(statement)
+    claims.release()
+    await cluster.execute_cypher(statement)
+    assert [index.state for index in await cluster.indexes()] == ["ready"]

@@ -12,6 +12,7 @@ from rich.table import Table
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.single_request import request
+from kotoba_server.importer.progress import metered
 
 __all__ = ["add", "drop", "show"]
 
@@ -70,11 +71,17 @@ def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: flo
     body |= {"unique": True} if unique else {}
     index = request(url, "POST", "/v1/indexes", body=body)
     deadline = time.monotonic() + wait_s
-    while wait_s and index["state"] != "ready":
-        if time.monotonic() >= deadline:
-            raise CommandFailed(f"{label}.{name} is still {index['state']} after {wait_s:g} s")
-        time.sleep(_POLL_S)
-        index = _find(url, label, names, unique=unique)
+    with metered(quiet=not wait_s) as meter:
+        meter.begin(f"{label}.{name}", 100.0, unit="%")
+        is_first = True  # the build may have begun earlier
+        while wait_s and index["state"] != "ready":
+            if time.monotonic() >= deadline:
+                raise CommandFailed(f"{label}.{name} is still {index['state']} after {wait_s:g} s")
+            time.sleep(_POLL_S)
+            index = _find(url, label, names, unique=unique)
+            percent = index.get("population_percent", 0.0)
+            meter.advance(percent, max(int(percent) - meter.rows, 0), free=is_first)
+            is_first = False
     console().print(f"{label}.{name}: {index['state']}")
 
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.scheduling.deadlines import Ticker, left_ms
+from cluster_core.common.scheduling.deadlines import Ticker, left_ms, now
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution.build_progress import BuildProgress
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index
 from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated
@@ -25,7 +26,7 @@ from cluster_core.graph.indexes.definitions import (
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import invalid
 
-__all__ = ["Schema", "build_progress"]
+__all__ = ["Schema"]
 
 NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
@@ -47,6 +48,10 @@ class Schema:
     def __init__(self, table: IndexTable, searches: SearchIndexes) -> None:
         self._table = table
         self._searches = searches
+
+    @cached_property
+    def progress(self) -> BuildProgress:
+        return BuildProgress()
 
     def ready(self, labels: Iterable[str]) -> list[Index]:
         """Return the ready indexes on ``labels`` that this server knows."""
@@ -137,10 +142,13 @@ class Schema:
                 noun = "relationships" if current.for_relationships else "nodes"
                 return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
             building = Index.of(current, status.state, status.population_percent)
-            activity.details = build_progress([building])
+            activity.details = self.progress.describe([building], now())
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
-                raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
+                raise OutcomeUnknown(
+                    f"the constraint is declared, and still being built: {done}. "
+                    f"{activity.details}. To keep waiting, repeat the statement with IF NOT EXISTS"
+                )
             await Ticker(pause_s).next_or(ended)
             pause_s = min(pause_s * POLL_BACKOFF, POLL_INTERVAL_S_MAX)
             with _after_declaring():
@@ -174,16 +182,6 @@ class Schema:
             )
             return True
         return False
-
-
-def build_progress(indexes: Iterable[Index]) -> str:
-    """Describe the running builds among ``indexes``, for SHOW TRANSACTIONS."""
-    building = [one for one in indexes if one.state == "building"]
-    if not building:
-        return ""
-    what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
-    percent = sum(one.population_percent for one in building) / len(building)
-    return f"Building {what}: {percent:.1f}%"
 
 
 @contextmanager

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from cluster_core.common.reports.metrics import ExpiryStatus
+from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import name_of
-from cluster_core.coordinator.statements.execution.schema import build_progress
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
 from cluster_core.cypher.notifications import unreachable_servers
 from cluster_core.cypher.statements import Effects
@@ -48,7 +48,7 @@ class StoreSchema(StoreCacheAccess):
 
     async def indexes(self) -> list[Index]:
         declared = await self._schema.declared(self.snapshot_reader.deadline)
-        self._report(build_progress(declared))  # db.awaitIndexes polls this
+        self._report(self._schema.progress.describe(declared, now()))  # db.awaitIndexes polls this
         return declared
 
     async def with_reads(self, indexes: Sequence[Index]) -> list[Index]:
