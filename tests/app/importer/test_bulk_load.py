@@ -12,13 +12,16 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from cluster_core.graph.indexes.unique import unique_key
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.column_pages import decode_columns, is_column_page
 from cluster_core.jobs.archive.segments import decode_firsts
 from kotoba_server.importer.formats import text_files
 from kotoba_server.importer.ledger import Counts, Ledger, names
+from kotoba_server.importer.ledger.name_table import NameTable
 from kotoba_server.importer.loading.bulk_load import BulkLoad
-from kotoba_server.importer.model.rows import Names
+from kotoba_server.importer.loading.key_claims import KeyClaims
+from kotoba_server.importer.model.rows import Names, NodeRow
 from kotoba_server.importer.model.sources import Source
 from kotoba_server.importer.reading import Reading
 
@@ -141,21 +144,65 @@ def test_long_pages_go_only_to_a_cluster_that_accepts_them(
     assert load.connections(1) == 64
 
 
-@pytest.mark.parametrize(("memory_bytes", "cached"), [(0, 3), (5 * 8 * 160, 5)])
+@pytest.mark.parametrize(("memory_bytes", "cached"), [(0, 3), (5 * 8 * 64, 5)])
 def test_a_bulk_load_caches_more_names_on_a_larger_machine(
     tmp_path: Path, memory_bytes: int, cached: int
 ) -> None:
     with (
         closing(Ledger(tmp_path / "state")) as ledger,
-        patch.multiple(names, _RECENT_MAX=1, _RECENT_MIN_AT_FIRST=3),
-        patch.object(names, "_recent_max_at_first", names._recent_max_at_first.__wrapped__),
+        patch.multiple(names, _RECENT_MAX=1, _PACKED_MIN=3),
+        patch.object(names, "_packed_max", names._packed_max.__wrapped__),
         patch("kotoba_server.settings.memory.usable_memory_bytes", return_value=memory_bytes),
     ):
         ledger.begin_bulk_load()
         for line, name in enumerate("abcdefg"):
-            assert ledger.names.enter_all(Names("p", [name]), 1, [line], [name.encode()])
-        assert ledger.names.digests(Names("p", ["a", "g"])) == [b"a", b"g"]
-        assert len(ledger.names._recent["p"]) == cached
+            assert ledger.names.enter_all(Names("p", [name]), 1, [line], [name.encode() * 32])
+        assert ledger.names.digests(Names("p", ["a", "g"])) == [b"a" * 32, b"g" * 32]
+        assert len(ledger.names._packed["p"]) == cached
+
+
+def test_a_name_table_equals_a_dictionary() -> None:
+    forms = ("{}", "{}\0", "é{}", "{:015}", "{:016}", "{:040}")
+    known = ["", *(form.format(number) for number in range(500) for form in forms)]
+    table, expected = NameTable(), {}
+    for begin in range(0, len(known) + 300, 300):
+        added = {name: digest_of(name.encode()) for name in known[begin : begin + 310]}
+        table.add(list(added), added.values())
+        expected |= added
+        assert table.get(known) == list(map(expected.get, known))
+
+
+UNIQUE = [{"unique": True, "label": "A", "properties": key} for key in (["k"], ["k", "absent"])]
+
+
+@pytest.mark.parametrize("are_ordered", [True, False])
+def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path, are_ordered) -> None:
+    chunks = [
+        ([("a", "A", 1), ("b", "A", "1"), ("c", "B", 1), ("d", "A", None), ("e", "A", None)], []),
+        ([("f", "A", 2), ("g", "A", 1.0)], [11]),
+        ([("h", "A", [3]), ("i", "A", [3])], [21]),
+        ([("a", "A", 4), ("j", "A", 5)], [30]),
+        ([("k", "A", 4)], []),  # the row with a duplicate name has not kept its key
+    ]
+    with closing(Ledger(tmp_path / "state")) as ledger:
+        load = BulkLoad(Mock(status=status_of(11)), ledger, Mock())
+        load._claims = KeyClaims(UNIQUE, are_ordered=are_ordered)
+        file = ledger.files.open(b"nodes", "nodes", 10).file
+        for is_repeated, (number, (cells, failed)) in product((False, True), enumerate(chunks)):
+            rows: Any = [
+                NodeRow(line, ("", name), [label], {"k": key})
+                for line, (name, label, key) in enumerate(cells, 10 * number)
+            ]
+            with patch.object(load, "_row_by_row", wraps=load._row_by_row) as row_by_row:
+                _, arrived = load._segments_of(file, "key", [rows])
+            assert [error.line for error in arrived.errors] == failed
+            assert row_by_row.called == (is_repeated or bool(failed))
+
+
+def test_claims_follow_the_order_of_their_values_except_in_an_older_ledger() -> None:
+    claims = [KeyClaims(UNIQUE).of_row(["A"], {"k": key}) for key in range(50)]
+    assert claims == sorted(claims)
+    assert KeyClaims(UNIQUE, are_ordered=False).of_row(["A"], {"k": 1}) == [unique_key(0, [1])]
 
 
 def test_import_ids_are_recorded_atomically(tmp_path: Path) -> None:

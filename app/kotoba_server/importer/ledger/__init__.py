@@ -150,7 +150,13 @@ class Ledger:
         self._empty()
         self._db.set_fact("import", import_id)
         self._db.set_fact("initial", "begun")
+        self._db.set_fact("key_claims", "ordered")
         self._db.commit()
+
+    @property
+    def has_ordered_claims(self) -> bool:
+        """False for a bulk load that 0.7.0 or earlier began (``loading/key_claims.py``)."""
+        return self._db.fact("key_claims") == "ordered"
 
     def finish_bulk_load(self) -> None:
         self._db.set_fact("initial", "done")

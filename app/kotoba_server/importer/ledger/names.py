@@ -6,15 +6,18 @@ The identities of merged rows are claimed likewise: the first row wins, in every
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import repeat
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from kotoba_server.importer.ledger.state_file import StateFile
 from kotoba_server.importer.model.rows import Key, Names
+
+if TYPE_CHECKING:
+    from kotoba_server.importer.ledger.name_table import NameTable
 
 __all__ = ["MergeIdentities", "NodeNames", "Place", "is_cid"]
 
@@ -24,10 +27,10 @@ _RECENT_MAX: Final = 500_000
 """Node digests that are cached in memory (about 80 MB). A look-up in the file takes as
 long as all other work for one end of an edge.
 """
-_RECENT_MIN_AT_FIRST: Final = 2_000_000
-"""The same for a bulk load, where two look-ups take as long as all other work for an edge."""
-_MEMORY_PER_RECENT: Final = 8 * 160
-"""A bulk load caches more while that takes at most an eighth of the machine's memory."""
+_PACKED_MIN: Final = 4_000_000
+"""Digests that a bulk load may cache in packed tables (``name_table.py``) on any machine."""
+_MEMORY_PER_PACKED: Final = 8 * 64
+"""It caches more while that takes at most an eighth of the machine's memory."""
 
 
 class Place(NamedTuple):
@@ -49,6 +52,8 @@ class NodeNames:
         self._db = db
         self._recent: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
         """Cached digests, by ID space and name."""
+        self._packed: dict[str, NameTable] = {}
+        """The ID spaces of a bulk load that have outgrown ``_recent``."""
 
     def claim(self, key: Key, file: int, line: int) -> bool:
         """Claim the name ``key`` for this row, and return whether the row holds it.
@@ -87,6 +92,7 @@ class NodeNames:
         """Free a name. Its node stays in the graph."""
         self._db.execute("DELETE FROM nodes WHERE key = ?", (_text(key),))
         self._recent[key[0]].pop(key[1], None)
+        self._packed.pop(key[0], None)
 
     def claim_new(self, lines: Mapping[Key, int], file: int) -> set[Key]:
         """Claim the names that no row has claimed, and return those that these lines hold."""
@@ -110,14 +116,8 @@ class NodeNames:
         If any name is taken, change nothing and return False; :meth:`claim` then decides each row.
         """
         rows = zip(map("\0".join, named.keys), repeat(file), lines, digests)
-        self._db.execute("SAVEPOINT entering")
-        made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, ?)", rows)
-        are_new = made.rowcount == len(lines)
-        if not are_new:
-            self._db.execute("ROLLBACK TO entering")
-        elif self._has_room():
-            self._recent[named.space].update(zip(named.names, digests, strict=True))
-        self._db.execute("RELEASE entering")
+        if are_new := self._db.insert_all("nodes VALUES (?, ?, ?, ?)", rows, len(lines)):
+            self._cache(named, digests)
         return are_new
 
     def record(self, nodes: Sequence[tuple[Key, bytes]]) -> None:
@@ -126,12 +126,15 @@ class NodeNames:
             "UPDATE nodes SET digest = ? WHERE key = ?",
             [(digest, _text(key)) for key, digest in nodes],
         )
-        if self._has_room():
-            for (space, name), digest in nodes:
-                self._recent[space][name] = digest
+        spaces: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
+        for (space, name), digest in nodes:
+            spaces[space][name] = digest
+        for space, digests in spaces.items():
+            self._cache(Names(space, list(digests)), digests.values())
 
     def clear_cache(self) -> None:
         self._recent.clear()
+        self._packed.clear()
 
     def holder(self, key: Key) -> Place:
         """Return the row that holds this name."""
@@ -165,15 +168,17 @@ class NodeNames:
 
     def digests(self, named: Names) -> list[bytes | None]:
         """Batched :meth:`digest`, twice as fast."""
-        recent = list(map(self._recent[named.space].get, named.names))
+        if named.space in self._packed:
+            recent = self._packed[named.space].get(named.names)
+        else:
+            recent = list(map(self._recent[named.space].get, named.names))
         if all(recent):
             return recent
         missing = {name for name, digest in zip(named.names, recent, strict=True) if not digest}
         names = {_text((named.space, name)): name for name in sorted(missing)}
         found = self._select_nodes("key, digest", list(names))
         known = {names[text]: digest for text, digest in found if digest}
-        if self._has_room():
-            self._recent[named.space].update(known)
+        self._cache(Names(named.space, list(known)), known.values())
         return list(map(known.get, named.names, recent))
 
     def cid_of(self, key: Key) -> str | None:
@@ -201,16 +206,29 @@ class NodeNames:
             select = f"SELECT {columns} FROM nodes WHERE key IN ({marks})"
             yield from self._db.execute(select, batch)
 
-    def _has_room(self) -> bool:
-        count = sum(map(len, self._recent.values()))
-        return count < _RECENT_MAX or (self._db.is_bulk_load and count < _recent_max_at_first())
+    def _cache(self, named: Names, digests: Iterable[bytes]) -> None:
+        """Cache digests while there is room. Edges name nodes in any order, so none is evicted."""
+        space, names = named
+        if space not in self._packed and sum(map(len, self._recent.values())) < _RECENT_MAX:
+            self._recent[space].update(zip(names, digests, strict=True))
+        elif self._db.is_bulk_load and sum(map(len, self._packed.values())) < _packed_max():
+            if space not in self._packed:
+                self._pack(space)
+            self._packed[space].add(names, digests)
+
+    def _pack(self, space: str) -> None:
+        from kotoba_server.importer.ledger.name_table import NameTable  # imports numpy
+
+        recent = self._recent.pop(space, {})
+        self._packed[space] = NameTable()
+        self._packed[space].add(list(recent), recent.values())
 
 
 @cache
-def _recent_max_at_first() -> int:
+def _packed_max() -> int:
     from kotoba_server.settings.memory import usable_memory_bytes  # imports all of the settings
 
-    return max(_RECENT_MIN_AT_FIRST, usable_memory_bytes() // _MEMORY_PER_RECENT)
+    return max(_PACKED_MIN, usable_memory_bytes() // _MEMORY_PER_PACKED)
 
 
 class MergeIdentities:
@@ -231,6 +249,16 @@ class MergeIdentities:
         others = (self._other_with(identity, file, line) for identity in identities[1:])
         firsts = (self.first_of(identity, file, line) for identity in identities)
         return next(filter(None, others), None) or next(filter(None, firsts), None)
+
+    def enter_all(self, claims: Sequence[tuple[bytes, int]], file: int) -> bool:
+        """Register identities with their lines. If any is taken, register none and return False."""
+        rows = ((identity, file, line) for identity, line in claims)
+        return self._db.insert_all("merged_rows VALUES (?, ?, ?)", rows, len(claims))
+
+    def withdraw(self, claims: Sequence[tuple[bytes, int]]) -> None:
+        """Undo a successful :meth:`enter_all`."""
+        identities = ((identity,) for identity, _ in claims)
+        self._db.executemany("DELETE FROM merged_rows WHERE identity = ?", identities)
 
     def _other_with(self, identity: bytes, file: int, line: int) -> Place | None:
         found = self._db.execute(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import secrets
 import sqlite3
+from collections.abc import Iterable
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
@@ -106,6 +107,15 @@ class StateFile:
     def commit(self) -> None:
         self._db.execute("COMMIT")
         self._db.execute("BEGIN IMMEDIATE")
+
+    def insert_all(self, into: str, rows: Iterable[tuple[object, ...]], count: int) -> bool:
+        """Insert all ``count`` rows, or none if any key is taken. Return True for all."""
+        self._db.execute("SAVEPOINT inserting")
+        are_new = self._db.executemany(f"INSERT OR IGNORE INTO {into}", rows).rowcount == count
+        if not are_new:
+            self._db.execute("ROLLBACK TO inserting")
+        self._db.execute("RELEASE inserting")
+        return are_new
 
     def copy_to(self, path: Path) -> None:
         self._db.execute("COMMIT")

@@ -19,7 +19,6 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.versioning.versions import COLUMN_PAGES
 from cluster_core.errors import RequestError
-from cluster_core.graph.indexes.unique import UniqueIndexes, unique_keys
 from cluster_core.graph.model.blocks import (
     NONCE_BYTES,
     encode_columns,
@@ -47,6 +46,7 @@ from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.ledger import Ledger, Place, RowError
 from kotoba_server.importer.loading.cache_progress import watch_cache_build
 from kotoba_server.importer.loading.create_operations import Creations, unknown
+from kotoba_server.importer.loading.key_claims import KeyClaims
 from kotoba_server.importer.loading.loader import Arrived, FileReport, Loader
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
@@ -116,7 +116,7 @@ class BulkLoad:
         self._meter = meter
         self._creations = Creations(ledger)
         self._as_of = 0
-        self._unique: UniqueIndexes = {}
+        self._claims = KeyClaims()
         self._shapes: set[_Shape] = set()
         """Shapes already validated. A file has few, and simple values need no other check."""
 
@@ -162,7 +162,7 @@ class BulkLoad:
         require_done(status)
         self._as_of = parse_timestamp(status["as_of"])
         indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
-        self._unique = _unique_among(indexes)
+        self._claims = KeyClaims(indexes, are_ordered=self._ledger.has_ordered_claims)
 
     async def load(self, loader: Loader, inputs: Sequence[Identified]) -> list[FileReport]:
         """Load the files, and return when the cluster has verified and cached them.
@@ -230,7 +230,7 @@ class BulkLoad:
 
     def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Encoded | None:
         batch = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
-        if batch is None or (self._unique and not batch.has_edges) or not self._fits(batch):
+        if batch is None or not self._fits(batch):
             return None
         ends = list(map(self._ledger.names.digests, batch.named)) if batch.has_edges else []
         columns = {name: _values_in(column) for name, column in batch.properties.items()}
@@ -246,10 +246,20 @@ class BulkLoad:
         if batch.has_edges:
             labels = {label: encode_label(label) for label in forms}
             return made._replace(edge_fields=(map(labels.get, batch.labels), *fields))
-        if not batch.named:
-            return made
-        are_new = self._ledger.names.enter_all(batch.named[0], file, batch.lines, made.digests)
-        return made if are_new else None
+        claims = self._claims.of_columns(batch.lines, batch.labels, columns)
+        return made if self._enter_nodes(file, batch, made.digests, claims) else None
+
+    def _enter_nodes(
+        self, file: int, batch: ColumnBatch, digests: list[bytes], claims: list[tuple[bytes, int]]
+    ) -> bool:
+        """Claim all unique keys and names of a batch. If any is taken, claim none."""
+        names, merges = self._ledger.names, self._ledger.merges
+        if not merges.enter_all(claims, file):
+            return False
+        if batch.named and not names.enter_all(batch.named[0], file, batch.lines, digests):
+            merges.withdraw(claims)
+            return False
+        return True
 
     def _fits(self, batch: ColumnBatch) -> bool:
         """Validate labels and names. If a row with all properties passes, one with fewer does
@@ -314,8 +324,7 @@ class BulkLoad:
             )
         block = first_node_block(row.labels, properties, nonce)
         check_size(block, _LIMITS)
-        if self._unique:
-            keys = sorted(unique_keys(self._unique, row.labels, properties))
+        if keys := self._claims.of_row(row.labels, properties):
             first = self._ledger.merges.take_all(keys, file, row.line)
             if first is not None:
                 return _duplicate_key_error(file, row.line, first)
@@ -379,16 +388,6 @@ def _example(labels: _Labels, names: tuple[str, ...]) -> CreateNode | CreateEdge
     if isinstance(labels, str):
         return CreateEdge(labels, bytes(32), bytes(32), properties)
     return CreateNode(labels, properties)
-
-
-def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:
-    """Return the unique indexes under local numbers; their keys are compared only to each other."""
-    found: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
-    for number, index in enumerate(indexes):
-        if index["unique"]:
-            label = index["label"]
-            found[label] = (*found.get(label, ()), (number, tuple(index["properties"])))
-    return found
 
 
 def _duplicate_key_error(file: int, line: int, first: Place) -> RowError:
