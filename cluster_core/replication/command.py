@@ -39,7 +39,7 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     list the keys that others have in them.
     """
     gathered: list[bytes] = []
-    """Like ``puts``, for the GATHERED family. They are kept until the partition's mode changes."""
+    """Like ``puts``, for the GATHERED family. They last until cleared, or a change of mode."""
     table: bytes = b""
     """An SST file, which is ingested before everything else."""
     garbage: list[bytes] | None = None

@@ -593,7 +593,7 @@ class Replica:
             if key[2] == _RECORD:
                 self.records.pop(key, None)
         for begin, end in command.cleared:
-            batch.delete_range(DATA, begin, end)
+            batch.delete_range(GATHERED if begin[2:3] == keys.GATHERED else DATA, begin, end)
             self._record_cache.begin(self.group)
         if command.garbage is not None and not command.table:
             gc_journal.begin_load(batch, self.group, self.mode.turn)

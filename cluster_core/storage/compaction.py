@@ -5,9 +5,9 @@ write-ahead log of its memtables, and all data under range tombstones. So this m
 memtables to SST files, which releases the log, and compacts the deleted ranges. RocksDB itself
 finds files with many point deletions (``rocks_options.py``).
 
-Three tasks of a restore do not wait for idleness: compacting deleted ranges, which obstruct SST
-ingestion (``sst.py``), merging the ingested files (``file_merging.py``), and dropping the spent
-files of the GATHERED family.
+Four tasks of a restore do not wait for idleness: compacting deleted ranges, which obstruct SST
+ingestion (``sst.py``), merging the ingested files (``file_merging.py``), dropping the spent
+files of the GATHERED family, and keeping the write-ahead log in proportion to a small store.
 
 Compaction writes new files before it removes old ones, so work that does not fit on the disk is
 postponed. A disk that fills up, even briefly, costs a server its replicas.
@@ -26,6 +26,7 @@ from typing import Any, Final
 from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict, ReadOptions
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT
+from cluster_core.storage import keys
 from cluster_core.storage.file_merging import MERGED_BYTES_MAX, FileRun, is_due, small_runs
 from cluster_core.storage.keys import GROUP_BYTES
 
@@ -50,6 +51,13 @@ _SMALL_BYTES: Final = 256 << 20
 """A family with less for each deleted range is compacted in one run. Under writes, each range
 costs about so much, since its run takes level 0 through the upper levels.
 """
+_SPENT_BYTES_MIN: Final = 512 << 20
+"""A smaller GATHERED family is dropped whole, after the load. Each of its files spans all
+partitions, so a compaction would briefly take as much space as it saves.
+"""
+_LOAD_LOG_BYTES_MIN: Final = 24 << 20
+_LOAD_LOG_SHARE: Final = 8
+"""During a load, a write-ahead log above the size of the SST files divided by this is flushed."""
 
 _Range = tuple[bytes, bytes]
 
@@ -80,6 +88,10 @@ class IdleCompaction:
     def is_running(self) -> bool:
         return self._work is not None and not self._work.done()
 
+    @property
+    def is_loading(self) -> bool:
+        return bool(self._loading)
+
     def gathered(self, key: bytes) -> None:
         """Record a write to GATHERED: its group is being loaded, and will ingest SST files."""
         self.is_ingestion_expected = True
@@ -89,7 +101,7 @@ class IdleCompaction:
         """Record a range deletion of ``[begin, end)``."""
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
-        if family == GATHERED:
+        if family == GATHERED and len(begin) <= GROUP_BYTES:
             with self._loading_lock:
                 self._loading.pop(begin[:GROUP_BYTES], None)
 
@@ -125,12 +137,24 @@ class IdleCompaction:
                 self._loading[group] = run.last
         return is_loading
 
-    def drop_spent(self) -> None:
-        """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""
-        family = self._families[GATHERED]
-        if not self.is_running and family.property_int_value("rocksdb.live-sst-files-size"):
-            ends = sorted(end for _, end in self._deleted[GATHERED].values())
+    def trim_log(self, log_bytes: int, room_bytes: int) -> None:
+        """Start a flush if the write-ahead log of a load is large for the store."""
+        limit = max(_LOAD_LOG_BYTES_MIN, sum(map(_size_of, self._families)) // _LOAD_LOG_SHARE)
+        if not self.is_running and limit < log_bytes <= room_bytes:
+            self._work = self._thread.submit(self._flush_and_compact, {})
+
+    def drop_spent(self, room_bytes: int) -> None:
+        """Start reclaiming the deleted keys of GATHERED. After all loads, that needs no room."""
+        family, deleted = self._families[GATHERED], self._deleted[GATHERED]
+        if self.is_running or not (size := _size_of(family)):
+            return
+        if not self._loading:
+            ends = sorted(end for _, end in deleted.values())
             self._work = self._thread.submit(_drop_if_empty, family, ends)
+        elif deleted and size >= _SPENT_BYTES_MIN:
+            files = list(filter(_is_gathered, family.live_files()))
+            if ranges := _take_fitting(deleted, files, room_bytes):
+                self._work = self._thread.submit(self._flush_and_compact, {GATHERED: ranges})
 
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
         """Start a flush and compaction if the server is idle and one is due, or a requested flush.
@@ -159,16 +183,11 @@ class IdleCompaction:
         rdict, deleted = self._families[family], self._deleted[family]
         if not deleted:
             return []
-        size = rdict.property_int_value("rocksdb.live-sst-files-size") or 0
-        if size < min(_SMALL_BYTES * len(deleted), room_bytes):
+        if _size_of(rdict) < min(_SMALL_BYTES * len(deleted), room_bytes):
             together = _span(deleted.values())
             deleted.clear()
             return [together]
-        files = rdict.live_files()
-        due = {table: one for table, one in deleted.items() if _bytes_at(one, files) <= room_bytes}
-        for table in due:
-            del deleted[table]
-        return sorted(due.values())
+        return _take_fitting(deleted, rdict.live_files(), room_bytes)
 
     def close(self) -> None:
         """Wait for the work in progress."""
@@ -183,6 +202,22 @@ class IdleCompaction:
                 for begin, end in ranges:
                     self._families[family].compact_range(begin, end, _compact_options())
         self._took_s = monotonic() - began
+
+
+def _size_of(family: Rdict) -> int:
+    return family.property_int_value("rocksdb.live-sst-files-size") or 0
+
+
+def _is_gathered(file: dict[str, Any]) -> bool:
+    """Recognize a file of GATHERED, which may begin with the tombstone of a whole group."""
+    return file["start_key"][GROUP_BYTES:_TABLE] in (keys.GATHERED, b"")
+
+
+def _take_fitting(
+    deleted: dict[bytes, _Range], files: Sequence[dict[str, Any]], room_bytes: int
+) -> list[_Range]:
+    due = [table for table, range_ in deleted.items() if _bytes_at(range_, files) <= room_bytes]
+    return sorted(map(deleted.pop, due))
 
 
 def _flush(family: Rdict) -> None:
@@ -206,10 +241,10 @@ def _has_key(family: Rdict, begin: bytes, end: bytes | None) -> bool:
     options = ReadOptions()
     if end is not None:
         options.set_iterate_upper_bound(end)
-    keys = family.iter(options)
-    keys.seek(begin)
-    keys.status()
-    return keys.valid()
+    cursor = family.iter(options)
+    cursor.seek(begin)
+    cursor.status()
+    return cursor.valid()
 
 
 def _compact_options() -> CompactOptions:

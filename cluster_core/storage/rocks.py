@@ -436,9 +436,11 @@ class RocksEngine:
             if self.state == "ok":
                 compaction.look(now, _log_bytes(self._path), self._compaction_room())
             if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
-                compaction.drop_spent()
+                compaction.drop_spent(self._compaction_room())
         if compaction.is_merge_due(now) and self.state == "ok":
             compaction.merge_ingested(now, self._compaction_room())
+        if compaction.is_loading and self.state == "ok":
+            compaction.trim_log(_log_bytes(self._path), self._compaction_room())
 
     def _miss_s(self) -> float:
         """Return the CPU time that a new cursor takes to miss a prefix below all keys."""

@@ -142,6 +142,7 @@ def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options = Options(raw_mode=True)
     options.set_block_based_table_factory(blocks)
     options.set_write_buffer_size(write_buffer_bytes // 2)
+    options.set_target_file_size_base(write_buffer_bytes // 2)  # few hold runs of two partitions
     options.set_max_write_buffer_number(4)
     options.set_compression_type(DBCompressionType.none())
     # Compact only when a scan, which opens every level-0 file, would need too many descriptors.

@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 ACTION_RULES: Final = 13
 """``UserRole.action_rules``, which an older server would ignore and drop."""
 
+SPENT_RUNS: Final = 13
+"""A load drops its sorted runs as it goes: ``Command.cleared`` may have ranges of GATHERED."""
+
 ALIASES: Final = 13
 """Database aliases. An older leader would drop their targets, or reuse their names."""
 

@@ -21,7 +21,7 @@ from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 
-__all__ = ["STRETCHES", "Merge", "Stretch", "by_table", "chunks_of", "encoded_parts"]
+__all__ = ["STRETCHES", "Merge", "Stretch", "by_table", "chunks_of", "encoded_parts", "range_of"]
 
 CHUNKS_MIN: Final = 8
 """Chunks per table of a run, so that a merge holds only this fraction of the run."""
@@ -32,6 +32,10 @@ CHUNK_BYTES_MAX: Final = 32 << 10
 LIST_PAIRS: Final = 32_000
 TURN_BYTES: Final = 512 << 10
 """Bytes merged and written per time slice: 4,000 usual records, or 5 ms."""
+SCAN_BYTES: Final = 8 << 20
+"""Chunk bytes read through one scan. A scan pins the files of all partitions' runs, so with a long
+one, every file that is compacted meanwhile would be on the disk twice.
+"""
 
 Stretch = tuple[bytes, bytes]
 """A half-open range of tables that contains no table which ingest writes key by key."""
@@ -88,6 +92,22 @@ def chunks_of(group: GroupId, runs: Iterable[PairBatch], index: int) -> list[byt
                 name = keys.gathered(group, first, index, len(chunks))
                 chunks += (name, packer.compress(part, packer.FLUSH_FRAME))
     return chunks
+
+
+def range_of(group: GroupId, stretch: Stretch) -> tuple[bytes, bytes]:
+    """Return the range of GATHERED that has the chunks of ``stretch``."""
+    prefix = keys.table_prefix(group, keys.GATHERED)
+    return prefix + stretch[0], prefix + stretch[1]
+
+
+def _renewing(engine: Engine, scan: Iterator[Pair], end: bytes) -> Iterator[Pair]:
+    """Continue ``scan`` through new scans. Chunks that arrive meanwhile only repeat pairs."""
+    size = 0
+    while chunk := next(scan, None):
+        yield chunk
+        size += len(chunk[1])
+        if size >= SCAN_BYTES:
+            scan, size = engine.scan(GATHERED, chunk[0] + b"\0", end), 0
 
 
 def _decoded(encoded: bytes) -> PairBatch:
@@ -148,10 +168,10 @@ class Merge:
     """Merges the stored runs of a table range in key order, without duplicates, after ``last``."""
 
     def __init__(self, engine: Engine, group: GroupId, stretch: Stretch, last: bytes) -> None:
-        prefix = keys.table_prefix(group, keys.GATHERED)
+        begin, end = range_of(group, stretch)
         self.taken_bytes = 0
         self.last = max(last, keys.table_prefix(group, stretch[0]))
-        self._parts = self._merged(engine.scan(GATHERED, prefix + stretch[0], prefix + stretch[1]))
+        self._parts = self._merged(_renewing(engine, engine.scan(GATHERED, begin, end), end))
 
     def take(self) -> PairBatch | tuple[()] | None:
         """Return one time slice's worth of pairs, possibly empty, or None at the end."""

@@ -204,6 +204,13 @@ class IngestPartitions:
         fill(draft)
         await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
 
+    async def clear(self, group: GroupId, turn: int, begin: bytes, end: bytes) -> None:
+        """Delete a key range while the group is in ``turn``, even if its disks are full."""
+        replica, _ = self.restoring(group, turn)
+        draft = self._draft(replica)
+        draft.clear(begin, end)
+        await replica.propose(draft, within(TIMEOUT_S))
+
     def _draft(self, replica: Replica) -> Draft:
         draft = replica.draft()
         draft.advance(self._clock.now())

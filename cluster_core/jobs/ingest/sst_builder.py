@@ -6,6 +6,9 @@ other nor existing data, so they need no compaction.
 
 The caller names the key to continue after. The same leader resumes its cached merge, and any other
 seeks to that key. Writing a file twice is harmless.
+
+After the last file of a table range, a further entry drops its runs. That entry follows the files
+in the log, so every replica has each pair in a run or in a file, and a repeated merge misses none.
 """
 
 from __future__ import annotations
@@ -18,13 +21,14 @@ import msgspec
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
+from cluster_core.common.versioning.versions import SPENT_RUNS
 from cluster_core.errors import NoLeader, Unavailable
-from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
+from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch, range_of
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.gc_journal import GarbageFinder
-from cluster_core.replication.messaging.methods import RAW, Method
+from cluster_core.replication.messaging.methods import EMPTY, RAW, Method
 from cluster_core.replication.router import confirm
 
 __all__ = ["SstBuilder"]
@@ -65,6 +69,7 @@ class _Place(NamedTuple):
 
 
 _WRITE: Final = Method("restore.table", _Write, RAW)
+_DROP_RUNS: Final = Method("restore.drop_runs", _Write, EMPTY)
 
 
 class SstBuilder:
@@ -76,12 +81,23 @@ class SstBuilder:
         self._under_way = asyncio.Semaphore(TABLES_MAX)
         self._places: StepCache[_Place] = StepCache()
         partitions.serve(_WRITE, self._serve_write)
+        partitions.serve(_DROP_RUNS, self._serve_drop)
 
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
         """Write all runs stored so far for ``stretch`` into the partition's SST files."""
         asked = _Write(group, turn, STRETCHES.index(stretch))
         while last := await self._partitions.insist(group, _WRITE, asked):
             asked = msgspec.structs.replace(asked, last=last)
+
+    async def drop_runs(self, group: GroupId, turn: int, stretch: Stretch) -> None:
+        """Drop the runs of ``stretch``. A :meth:`write` that saw them all must have returned."""
+        if self._partitions.cluster_version() >= SPENT_RUNS:
+            request = _Write(group, turn, STRETCHES.index(stretch))
+            await self._partitions.insist(group, _DROP_RUNS, request)
+
+    async def _serve_drop(self, peer: NodeId, request: _Write) -> None:
+        runs = range_of(request.group, STRETCHES[request.stretch])
+        await self._partitions.clear(request.group, request.turn, *runs)
 
     async def _serve_write(self, peer: NodeId, request: _Write) -> bytes:
         await self._until_uncrowded()

@@ -112,6 +112,7 @@ class IngestVerifier:
         tally = Tally()
         for stretch in STRETCHES:
             await self._tables.write(group, job.turn, stretch)
+            await self._tables.drop_runs(group, job.turn, stretch)
             for table in _TABLES:
                 if stretch[0] <= table < stretch[1]:
                     tally += await self._walk_table(job, group, table)

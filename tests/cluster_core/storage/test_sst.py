@@ -243,6 +243,31 @@ def test_deleting_staged_data_frees_a_full_disk(
     assert not store.table_bytes(GATHERED)
 
 
+def test_spent_runs_leave_the_disk_during_a_load_if_there_is_room(store, monkeypatch) -> None:
+    monkeypatch.setattr(compaction, "_SPENT_BYTES_MIN", 0)
+    batch = store.batch()
+    for table in (b"..E", b"..I"):
+        batch.put_all(GATHERED, [keys.gathered(1, table, 1, 0)], [bytes(100_000)])
+    store.write(batch)
+    store.flush()
+    batch, prefix = store.batch(), keys.table_prefix(1, keys.GATHERED)
+    batch.delete_range(GATHERED, prefix + b"E", prefix + b"F")
+    store.write(batch)
+    for room_bytes, chunks in ((100_000, 2), (300_000, 1)):
+        with patch.object(store, "_compaction_room", return_value=room_bytes):
+            tidy(store)
+        assert store.table_bytes(GATHERED) // 100_000 == chunks
+    assert store._compaction.is_loading
+
+
+def test_the_write_ahead_log_of_a_small_load_is_flushed(store, monkeypatch) -> None:
+    monkeypatch.setattr(compaction, "_LOAD_LOG_BYTES_MIN", 0)
+    monkeypatch.setattr(store._compaction, "is_merge_due", lambda now: False)
+    gather(store)
+    tidy(store)
+    assert store.table_bytes(GATHERED)
+
+
 @pytest.mark.parametrize("live", [None, 1, 3, 5])
 def test_staged_data_is_probed_one_deleted_range_at_a_time(store, monkeypatch, live) -> None:
     """One seek across all deleted ranges would hold the GIL for seconds after a large load."""

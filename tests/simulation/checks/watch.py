@@ -34,6 +34,7 @@ from tests.simulation.checks.invariants.read_set_stability import ReadSetStabili
 from tests.simulation.checks.invariants.redundant_quarantine import watch_quarantines
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
+from tests.simulation.checks.invariants.run_retention import RunRetention
 from tests.simulation.checks.invariants.segment_atomicity import SegmentAtomicity
 from tests.simulation.checks.invariants.settled_placement import SettledPlacement
 from tests.simulation.checks.invariants.span_coherence import SpanCoherence
@@ -88,6 +89,7 @@ class Watch:
             PlacementOrigin(),
             ClusterVersions(world),
             OwnTables(),
+            RunRetention(),
             CacheCoherence(),
             SpanCoherence(),
             self.columns,

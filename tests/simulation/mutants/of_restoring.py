@@ -10,6 +10,7 @@ import pytest
 from cluster_core.common.types import GroupId
 from cluster_core.jobs.archive import repository
 from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder, tally
+from cluster_core.jobs.ingest.external_sort import range_of
 from cluster_core.jobs.ingest.job import IngestJob, Tally
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.partitions import IngestPartitions
@@ -82,6 +83,11 @@ def omits_staged_keys_from_raft_snapshot(patch: pytest.MonkeyPatch) -> None:
 def merges_across_terms(patch: pytest.MonkeyPatch) -> None:
     """An SST file is proposed even if leadership changed while it was built."""
     patch.setattr(sst_builder, "_require_same", lambda *_: None)
+
+
+def drops_unwritten_runs(patch: pytest.MonkeyPatch) -> None:
+    """All runs of a partition are dropped once its records are in SST files."""
+    patch.setattr(sst_builder, "range_of", lambda group, _: range_of(group, (b"A", b"Z")))
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
@@ -200,6 +206,12 @@ MUTANTS = [
         merges_across_terms,
         "an SST file is proposed in the term in which it was built",
         Everywhere(restoring.lead_again_with_a_table),
+    ),
+    _seen_by(
+        drops_unwritten_runs,
+        "a sorted run is dropped only after its SST files are in the log",
+        Everywhere(restoring.crash_without_runs),
+        checker="run_retention",
     ),
     _seen_by(
         collects_while_restoring,

@@ -79,6 +79,7 @@ __all__ = [
     "crash_at_each_step",
     "crash_between_tables",
     "crash_with_gathered_keys",
+    "crash_without_runs",
     "give_up_with_gathered_keys",
     "give_up_with_pages_answered",
     "job_of",
@@ -498,6 +499,28 @@ async def crash_between_tables(world: World) -> None:
     for node in world.nodes:
         await require_graph(node, {row.entity: row for row in rows})
         assert node.cluster.node.engine.first(GATHERED, b"", b"\xff") is None
+
+
+async def crash_without_runs(world: World) -> None:
+    """The power fails after a partition has dropped its runs, before the driver has noted that."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    await _send(world, "first", rows)
+    driver, _ = leading(world, META_GROUP)
+    noting = HeldUp(driver.cluster.node.default.restores.driver, "_note")
+    await asyncio.sleep(0.5)
+    await _insist(world, lambda cluster: cluster.finish_load("first", _sum(rows)))
+    await noting.begun()
+    await asyncio.sleep(0.5)
+    for node in world.nodes:
+        assert not node.engine.first(GATHERED, b"", keys.group_prefix(group_of(1))), "runs remain"
+    for node in world.random.choice([world.nodes, [driver]]):
+        await node.crash()
+    world.start_all()
+    await _finish(world, "first", rows, "a second verification misses pairs")
+    await at_rest(world, watch, History())
+    await require_graph(driver, {row.entity: row for row in rows})
 
 
 async def bring_a_deletion_first(world: World) -> None:

@@ -56,6 +56,7 @@ def test_a_restore_survives_a_crash_of_any_server_at_any_step(seed: int, nodes: 
         restoring.write_before_it_begins,
         restoring.bring_a_page_late,
         restoring.crash_with_gathered_keys,
+        restoring.crash_without_runs,
         restoring.give_up_with_gathered_keys,
         restoring.give_up_with_pages_answered,
         restoring.move_under_a_parcel,
@@ -97,6 +98,7 @@ def test_sst_files_continue_after_the_last_one_under_any_leader(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(external_sort, "CHUNK_BYTES_MAX", 200)
+    monkeypatch.setattr(external_sort, "SCAN_BYTES", 200)
     monkeypatch.setattr(sst_builder, "TURNS_MAX", 3)
     monkeypatch.setattr(external_sort, "TURN_BYTES", 60)
     monkeypatch.setattr(sst_builder, "TABLE_BYTES", 100)
