@@ -347,6 +347,7 @@ class Database:
             self.clock,
             self.config,
             name=self.name,
+            memory=self._server.memory,
             new_databases=self._server.new_databases,
             targets=self._server.targets,
             credentials=self._server.credentials,

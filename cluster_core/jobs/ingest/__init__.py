@@ -16,5 +16,6 @@
 - ``tally.py``: counts records and adjacency entries for the verifier.
 - ``step_cache.py``: a leader's cache between steps.
 - ``backpressure.py``: bounds the bytes in flight.
+- ``segment_memory.py``: charges the segments in flight to the memory budget.
 - ``byte_matrix.py``: numpy operations on the fields of many byte strings.
 """

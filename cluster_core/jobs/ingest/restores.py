@@ -21,6 +21,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.reports.status import Obstacle, RestoreStatus
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.types import Digest, NodeId
 from cluster_core.errors import (
     InvalidRequest,
@@ -82,6 +83,7 @@ class Restores:
         config: ClusterConfig,
         *,
         name: str,
+        memory: MemoryBudget,
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
@@ -95,7 +97,7 @@ class Restores:
         self._name = name
         self._new = new_databases
         self.partitions = IngestPartitions(router, clock)
-        self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
+        self.pages = SegmentLoader(self.partitions, router.rpc, targets, config, memory)
         self.driver = IngestDriver(
             meta,
             self.partitions,

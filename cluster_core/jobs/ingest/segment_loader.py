@@ -17,6 +17,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
@@ -52,6 +53,7 @@ from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
 from cluster_core.jobs.ingest.key_buffer import BRIEF_LINGER_S, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
+from cluster_core.jobs.ingest.segment_memory import SegmentMemory
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.messaging.rpc import Rpc
 from cluster_core.txn.idempotency import (
@@ -138,7 +140,12 @@ class SegmentLoader:
     """Loads segments locally, and distributes those of a backup among the servers."""
 
     def __init__(
-        self, ingest: IngestPartitions, rpc: Rpc, targets: Targets, config: ClusterConfig
+        self,
+        ingest: IngestPartitions,
+        rpc: Rpc,
+        targets: Targets,
+        config: ClusterConfig,
+        memory: MemoryBudget,
     ) -> None:
         self.partition_count: Final = ingest.partitions.count
         self._ingest = ingest
@@ -147,6 +154,7 @@ class SegmentLoader:
         self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
         self._unpacked = ByteBudget(UNPACKED_BYTES_MAX)
+        self._memory = SegmentMemory(memory)
         self._combined = KeyBuffer(self._send, _size_of, COMBINED_BYTES, BRIEF_LINGER_S)
         rpc.serve(_LOAD, self._serve_page)
 
@@ -174,8 +182,13 @@ class SegmentLoader:
 
     async def _serve_page(self, peer: NodeId, request: _Fetch) -> Tally:
         repository = BackupRepository(self._targets.open(request.target))
-        page = await repository.page(request.span, request.name, request.stored_in)
-        return await self.load(page, request.turn, request.as_of, keeps_keys=request.keeps_keys)
+        async with self._memory.admitted() as charge:
+            return await self.load(  # no variable holds the segment, so that ``load`` can free it
+                charge(await repository.page(request.span, request.name, request.stored_in)),
+                request.turn,
+                request.as_of,
+                keeps_keys=request.keeps_keys,
+            )
 
     async def load(
         self, page: Segment, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True

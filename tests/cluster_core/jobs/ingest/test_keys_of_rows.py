@@ -17,6 +17,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.types import GroupId
 from cluster_core.errors import BackupDamaged, Conflict, StorageFailed, TooLarge, Unavailable
 from cluster_core.graph.indexes.derived import Pair
@@ -116,7 +117,7 @@ def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
 async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS, version: int = 11) -> list[Pair]:
     """The pairs that a server sends to the partitions for a page of a bulk load."""
     ingest = Mock(partitions=SEVEN, cluster_version=lambda: version, put=AsyncMock())
-    loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(limits=limits))
+    loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(limits=limits), MemoryBudget())
     await loader.load_firsts(page, 1, 255)
     return sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
 
@@ -126,7 +127,7 @@ def test_segments_are_sent_together_but_a_damaged_one_fails_alone() -> None:
     rows = [created(block, 5) for block in (USUAL[0][:-1], *USUAL)]
 
     async def restore(_: World) -> None:
-        loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig())
+        loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(), MemoryBudget())
         loads = (loader.load(Segment([row]), 1, 5, keeps_keys=True) for row in rows)
         outcomes = await asyncio.gather(*loads, return_exceptions=True)
         assert list(map(type, outcomes)) == [BackupDamaged, *[Tally] * len(USUAL)]
