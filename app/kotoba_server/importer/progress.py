@@ -17,6 +17,8 @@ from kotoba_server.importer.planning.derived import Input, title_of
 __all__ = ["Meter", "duration_text", "metered"]
 
 _LINE_EVERY_S: Final = 10.0
+_ESTIMATING_AFTER_S: Final = 10.0
+"""A phase whose first step takes longer shows that it is still at work."""
 
 
 class Meter:
@@ -87,11 +89,13 @@ class Meter:
         seconds = max(time.monotonic() - self._began, 1e-3)
         parts = [f"{self.rows:,} {self._unit}"] if self.rows else []
         rate = (self.rows - self._rows_base) / seconds
-        if rate and self._unit != "%":
+        if rate >= 1 and self._unit != "%":
             parts.append(f"{rate:,.0f} {self._unit}/s")
         done = position - self._base
         if self._size is not None and done > 0 and position < self._size:
             parts.append(f"{duration_text((self._size - position) * seconds / done)} left")
+        elif self._size and done <= 0 and seconds >= _ESTIMATING_AFTER_S:
+            parts.append(f"{duration_text(seconds)} so far, estimating the time left")
         return ", ".join(parts)
 
     def comparing(self, size: int) -> None:

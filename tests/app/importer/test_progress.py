@@ -55,3 +55,19 @@ def test_no_progress_is_printed_before_work_begins(
     now[0] += 9.0
     meter.advance(0.0, 0)
     assert capsys.readouterr().err == ""
+
+
+def test_a_phase_of_long_steps_shows_its_time_instead_of_a_rate_of_zero(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = [0.0]
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    meter = Meter(None)
+    meter.begin("checking", 64.0, unit="partitions")
+    for done in (0, 8):
+        now[0] += 60.0
+        meter.advance(done, done)
+    assert capsys.readouterr().err.splitlines() == [
+        "checking: 1:00 so far, estimating the time left",
+        "checking: 8 partitions, 14:00 left",
+    ]
