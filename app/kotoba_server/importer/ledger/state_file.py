@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
@@ -80,15 +80,39 @@ class StateFile:
             self._db.executescript(_SCHEMA)
             self._db.execute("BEGIN IMMEDIATE")
         except sqlite3.DatabaseError as error:
+            if error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR):
+                raise
             busy = error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY  # of any extended code
             why = "another import uses it" if busy else f"this is not a state file ({error})"
             raise LedgerFailed(f"{path}: {why}") from None
-        self.execute, self.executemany = self._db.execute, self._db.executemany
         if self.fact("format") is None:
             self._begin()
         if self.fact("format") != _FORMAT:
             raise LedgerFailed(f"{path}: written by another version of kotoba")
         self.commit()
+
+    def execute(self, statement: str, parameters: Sequence[object] = ()) -> sqlite3.Cursor:
+        try:
+            return self._db.execute(statement, parameters)
+        except sqlite3.OperationalError:
+            self._stop_writing()
+            raise
+
+    def executemany(self, statement: str, rows: Iterable[Sequence[object]]) -> sqlite3.Cursor:
+        try:
+            return self._db.executemany(statement, rows)
+        except sqlite3.OperationalError:
+            self._stop_writing()
+            raise
+
+    def _stop_writing(self) -> None:
+        """Keep the last commit as the final state.
+
+        On a full disk SQLite may roll back, and with that go the names of all chunks in flight.
+        None of them may then be recorded as finished.
+        """
+        self._db.rollback()
+        self._db.execute("PRAGMA query_only = ON")
 
     def _begin(self) -> None:
         self.set_fact("format", _FORMAT)
@@ -96,7 +120,7 @@ class StateFile:
 
     def empty(self) -> None:
         for table in _TABLES:
-            self._db.execute(f"DELETE FROM {table}")
+            self.execute(f"DELETE FROM {table}")
         self._begin()
 
     def close(self) -> None:
@@ -105,16 +129,16 @@ class StateFile:
         self._db.close()
 
     def commit(self) -> None:
-        self._db.execute("COMMIT")
-        self._db.execute("BEGIN IMMEDIATE")
+        self.execute("COMMIT")
+        self.execute("BEGIN IMMEDIATE")
 
     def insert_all(self, into: str, rows: Iterable[tuple[object, ...]], count: int) -> bool:
         """Insert all ``count`` rows, or none if any key is taken. Return True for all."""
-        self._db.execute("SAVEPOINT inserting")
-        are_new = self._db.executemany(f"INSERT OR IGNORE INTO {into}", rows).rowcount == count
+        self.execute("SAVEPOINT inserting")
+        are_new = self.executemany(f"INSERT OR IGNORE INTO {into}", rows).rowcount == count
         if not are_new:
-            self._db.execute("ROLLBACK TO inserting")
-        self._db.execute("RELEASE inserting")
+            self.execute("ROLLBACK TO inserting")
+        self.execute("RELEASE inserting")
         return are_new
 
     def copy_to(self, path: Path) -> None:
@@ -126,11 +150,11 @@ class StateFile:
             self._db.execute("BEGIN IMMEDIATE")
 
     def fact(self, name: str) -> str | None:
-        found = self._db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
+        found = self.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
         return None if found is None else found[0]
 
     def set_fact(self, name: str, value: str) -> None:
-        self._db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+        self.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     @property
     def is_bulk_load(self) -> bool:
