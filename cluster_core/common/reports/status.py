@@ -492,6 +492,8 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     when the restore began.
     """
     notes: list[RestoreNote] = []
+    estimated_bytes: int = 0
+    """The approximate disk space of one replica of the restored data, or 0 if unknown."""
     cache_percent: float | None = None
     """After a bulk load: the progress of this server's first build of the column cache. Null if
     none is due, or once it has ended.

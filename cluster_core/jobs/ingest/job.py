@@ -208,6 +208,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The denials to add when the database opens, besides those in ``accounts``."""
     clone: CloneSource | None = None
     """For a clone. ``archived`` is the name of its source."""
+    estimated_bytes: int = 0
+    """For a restore: the approximate size of one replica of all that it loads."""
 
     @property
     def is_over(self) -> bool:
@@ -251,6 +253,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             other_databases_done=self.others.done,
             is_unprotected=self.is_unprotected,
             notes=list(self.notes),
+            estimated_bytes=self.estimated_bytes,
         )
 
 
@@ -262,7 +265,7 @@ def encode_job(job: IngestJob) -> bytes:
     if not job.source:
         return msgspec.msgpack.encode(job)
     fields = msgspec.structs.asdict(job) | {"accounts": ((), (), ())}  # it never has any
-    del fields["clone"]
+    del fields["clone"], fields["estimated_bytes"]
     return msgspec.msgpack.encode(list(fields.values()))
 
 

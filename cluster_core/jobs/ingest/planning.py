@@ -67,6 +67,9 @@ JOB_BYTES_MAX: Final = 1 << 20
 INDEX_BYTES_MAX: Final = 256
 """The job may be larger by this much for each index, which typically takes 60 bytes."""
 
+_DERIVED_BYTES: Final = 50
+"""The stored size of a row's adjacency and label entries, which a backup omits."""
+
 _CLOCK_WAIT_S: Final = 2.0
 _CLOCK_POLL_S: Final = 0.05
 
@@ -129,6 +132,7 @@ class RestorePlanner:
         job = self._job(request, chain, own, partition_count, knows_clients=knows_clients)
         job = replace(
             job,
+            estimated_bytes=_store_bytes(chain),
             api_keys=credentials.keys,
             accounts=replace(credentials.accounts, aliases=_aliases_in(chain)),
             denials=denials,
@@ -246,7 +250,7 @@ class RestorePlanner:
         denials, remarks = self._denials_to_add(
             sources, lambda accounts: denials_for_copy(accounts, archived, name), Credentials()
         )
-        job = replace(job, denials=denials)
+        job = replace(job, denials=denials, estimated_bytes=_store_bytes(chain))
         remarks += _schema_notes(chain, name)
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
         return self._with_notes(self._bounded(job), request, remarks), count
@@ -403,6 +407,12 @@ def _require_compatible(
                 f"the backup has a different constraint on {path_of(one)}: drop the one of this "
                 "cluster, and restore again"
             )
+
+
+def _store_bytes(chain: Chain) -> int:
+    """The result is bounded, since a manifest may state any numbers."""
+    size = sum(backup.size + _DERIVED_BYTES * backup.rows for backup in chain.backups)
+    return min(max(size, 0), 1 << 53)
 
 
 def _has_credentials(backup: Manifest) -> bool:

@@ -28,6 +28,7 @@ from kotoba_server.connection.database import (
 )
 from kotoba_server.importer.ledger import Ledger, LedgerFailed
 from kotoba_server.importer.loading.bulk_load import BulkLoad
+from kotoba_server.importer.loading.disk_space import warning_for_files
 from kotoba_server.importer.loading.loader import (
     CONNECTIONS,
     FileReport,
@@ -127,7 +128,8 @@ def resumable(state: Path) -> Iterator[None]:
     except (LedgerFailed, BadSource) as error:
         raise CommandFailed(str(error), exit_code=2) from None
     except sqlite3.OperationalError as error:
-        raise CommandFailed(f"{state}: {error}; {_RESUME}") from None
+        advice = "free some space there, and " if "disk is full" in str(error) else ""
+        raise CommandFailed(f"{state}: {error}; {advice}{_RESUME}") from None
 
 
 @contextmanager
@@ -254,6 +256,9 @@ class _Run:
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
+        is_starting = not self._ledger.files.records()
+        if is_starting and (warning := warning_for_files(self._api.status, self._inputs)):
+            self._meter.note(warning)
         chunk_rows = self._options.chunk_rows or bulk.chunk_rows
         connections = self._options.connections or bulk.connections(chunk_rows)
         loader = self._loader(carry=bulk.carry, chunk_rows=chunk_rows, connections=connections)

@@ -18,6 +18,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.connection.single_request import request
+from kotoba_server.importer.loading.disk_space import warning_for_store
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
     Status,
@@ -84,6 +85,10 @@ def _watched(url: str, status: Status) -> Status:
     async def poll() -> Status:
         with metered() as meter:
             async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
+                store_bytes = status.get("estimated_bytes", 0)
+                is_starting = status["state"] in ("preparing", "indexing")
+                if is_starting and (warning := warning_for_store(api.status, store_bytes)):
+                    meter.note(warning)
                 return await watch(api, meter, status)
 
     try:

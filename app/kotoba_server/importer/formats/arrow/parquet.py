@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Final
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 
 from cluster_core.files.unpacking import Stream
@@ -19,7 +21,7 @@ from kotoba_server.importer.formats.typed_cells import require_no_gzip
 from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["read"]
+__all__ = ["read", "row_count"]
 
 _BUFFER_BYTES: Final = 64 << 10
 _BATCH_BYTES: Final = 4 << 20
@@ -48,6 +50,15 @@ def read(source: Source, raw: Stream) -> Table:
         batch_rows = _BATCH_BYTES * metadata.num_rows // max(content_bytes, 1)
         batches = _batches(source, file, min(max(batch_rows, 1), BATCH_ROWS))
         return table_of(source, file.schema_arrow, batches, lambda: metadata.num_rows)
+
+
+def row_count(path: Path) -> int:
+    """Return the number of rows, or 0 for a file that :func:`read` will refuse."""
+    try:
+        with path.open("rb") as raw:
+            return int(pq.read_metadata(raw).num_rows)
+    except (pa.ArrowException, OSError, UnicodeDecodeError):
+        return 0
 
 
 def _chunks(metadata: Any) -> Iterator[Any]:
