@@ -77,7 +77,7 @@ class NameTable:
         return np.frombuffer(self._keys, np.uint64).reshape(-1, 2).take(entries, 0)
 
     def _home_slots(self, keys: Column) -> Column:
-        mixed = np.zeros(len(keys), np.uint64)
+        mixed: Column = np.zeros(len(keys), np.uint64)
         for word in (keys[:, 0], keys[:, 1], 0):
             mixed = (mixed ^ mixed >> 32 ^ word) * _MULTIPLIER
         return (mixed >> 65 - len(self._slots).bit_length()).astype(np.intp)
