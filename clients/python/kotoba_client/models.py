@@ -725,6 +725,8 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """True if the backup has users or API keys that are not restored, and this cluster had none
     when the restore began."""
     notes: list[RestoreNote] | None = None
+    estimated_bytes: int | None = None
+    """The approximate disk space of one replica of the restored data, or 0 if unknown."""
     cache_percent: float | None = None
     """After a bulk load: the progress of this server's first build of the column cache. None if
     none is due, or once it has ended."""

@@ -5410,6 +5410,11 @@ export interface components {
             /** Notes */
             notes?: components["schemas"]["RestoreNote"][] | null;
             /**
+             * Estimated Bytes
+             * @description The approximate disk space of one replica of the restored data, or 0 if unknown.
+             */
+            estimated_bytes?: number | null;
+            /**
              * Cache Percent
              * @description After a bulk load: the progress of this server's first build of the column cache. Null if none is due, or once it has ended.
              */

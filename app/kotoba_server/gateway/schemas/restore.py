@@ -129,6 +129,7 @@ class Restore(ResponseModel):
     other_databases_done: int | None = None
     is_unprotected: bool | None = None
     notes: list[RestoreNote] | None = None
+    estimated_bytes: int | None = None
     cache_percent: float | None = None
 
 
