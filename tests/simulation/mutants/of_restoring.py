@@ -201,6 +201,7 @@ MUTANTS = [
         omits_staged_keys_from_raft_snapshot,
         "a Raft snapshot includes the keys gathered for a load",
         Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
+        checker="run retention",
     ),
     _seen_by(
         merges_across_terms,
@@ -211,12 +212,13 @@ MUTANTS = [
         drops_unwritten_runs,
         "a sorted run is dropped only after its SST files are in the log",
         Everywhere(restoring.crash_without_runs),
-        checker="run_retention",
+        checker="run retention",
     ),
     _seen_by(
         collects_while_restoring,
         "nothing is collected while versions are added in the past",
         Everywhere(restoring.bring_a_deletion_first, config=restoring.FORGETFUL),
+        checker="run retention",
     ),
     _seen_by(
         skips_endpoint_verification,
