@@ -45,7 +45,8 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     garbage: list[bytes] | None = None
     """Prefixes of the keys of ``table`` that have garbage, for the GC journal; None if unknown.
 
-    On the command that begins a load, an empty list says that no replica will ignore them.
+    Without a file, an empty list says that ``puts`` neither delete nor replace a live version. On
+    the command that begins a load, it also says that no replica will ignore the lists of its files.
     """
 
 

@@ -591,9 +591,11 @@ class Draft:
         assert not self._table
         self._table, self._garbage = table, garbage
 
-    def journal_load(self) -> None:
-        """Have replicas keep their GC journals through the load that this command begins."""
-        assert self._evaluation.mode.name == "restoring"
+    def declare_no_garbage(self) -> None:
+        """Keep this command out of the GC journal: it neither deletes nor replaces a live version.
+
+        It may write above a tombstone, which the journal names already.
+        """
         self._garbage = []
 
     def prepare(self, intent: Intent) -> None:

@@ -583,7 +583,7 @@ class Replica:
         for transaction, commit in command.carried_out:
             self._carry_out(batch, transaction, commit)
         if command.puts:
-            self._put(batch, command.puts[::2], command.puts[1::2])
+            self._put(batch, command)
         if command.deletes:
             self._record_cache.forget(self.group, command.deletes)
         if command.gathered:
@@ -595,8 +595,6 @@ class Replica:
         for begin, end in command.cleared:
             batch.delete_range(GATHERED if begin[2:3] == keys.GATHERED else DATA, begin, end)
             self._record_cache.begin(self.group)
-        if command.garbage is not None and not command.table:
-            gc_journal.begin_load(batch, self.group, self.mode.turn)
         if command.prepared:
             self._index_intents(command)
         for transaction, commit in command.resolved:
@@ -607,7 +605,8 @@ class Replica:
             self.horizon = command.horizon
         self.commands_applied += 1
 
-    def _put(self, batch: Batch, written: list[bytes], values: list[bytes]) -> None:
+    def _put(self, batch: Batch, command: Command) -> None:
+        written, values = command.puts[::2], command.puts[1::2]
         self._record_cache.forget(self.group, written)
         batch.put_all(DATA, written, values)
         has_versions = False
@@ -618,10 +617,12 @@ class Replica:
                 self.records[key] = values[at]
             elif key[2] == _CHANGE and not self.intents.detaching:
                 self.scope.changes_applied += 1
-        if has_versions:
+        if has_versions and command.garbage is None:
             note_applied(batch, written, values, index=self.applied, horizon=self.horizon)
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
+            if command.garbage is not None:
+                gc_journal.begin_load(batch, self.group, self.mode.turn)
 
     def _note_placement_changes(self, command: Command) -> None:
         written = (*command.puts[::2], *command.deletes)

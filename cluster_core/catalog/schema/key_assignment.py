@@ -169,6 +169,7 @@ class KeyAssigner:
             elif owners[entry] != vertex:
                 contested.append(vertex)
         draft.write_all(assigned, draft.timestamp)
+        draft.declare_no_garbage()
         if draft:
             await replica.propose(draft, within(self._timeout_s))
         else:

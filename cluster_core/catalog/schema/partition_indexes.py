@@ -282,6 +282,8 @@ class PartitionIndexes:
         free = {entity: record for entity, record in records.items() if entity not in locked}
         missing = _missing_entries(evaluation, definition, kind, free)
         draft.write_all([(key, PRESENT) for key in missing], draft.timestamp)
+        if evaluation.mode.name == "open":  # a load may still add an older version
+            draft.declare_no_garbage()
         return draft, len(records), list(locked)
 
     async def validate(self, constraint: IndexDefinition) -> None:

@@ -181,7 +181,7 @@ class IngestPartitions:
         draft = self._draft(replica)
         draft.enter(request.mode)
         if request.mode.name == "restoring" and self.cluster_version() >= JOURNALED_LOADS:
-            draft.journal_load()
+            draft.declare_no_garbage()
         for table in tables:
             prefix = keys.table_prefix(request.group, table)
             draft.clear(prefix, keys.after(prefix))
@@ -285,6 +285,7 @@ class IngestPartitions:
         _require_own(group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(group, turn)
         draft, duplicates = self._draft(replica), set()
+        draft.declare_no_garbage()  # all unique keys of a load have one timestamp
         for key, value in pairs:
             there = evaluation.plain(key)
             if key[2:3] == keys.UNIQUE and there not in (None, value):

@@ -42,7 +42,9 @@ async def populate(world: World) -> None:
     await asyncio.sleep(RETENTION_S + 2)
 
 
-@pytest.mark.parametrize("way", ["log", "snapshot", "load", "older_load"])
+@pytest.mark.parametrize(
+    "way", ["log", "snapshot", "load", pytest.param("older_load", marks=pytest.mark.full)]
+)
 def test_no_garbage_is_left(way: str) -> None:
     play(1, getattr(garbage, f"garbage_by_{way}"), config=CONFIG)
 
@@ -62,6 +64,21 @@ def test_collection_reads_only_what_has_changed_also_after_a_restart(examined) -
     play(1, scenario, nodes=1, config=CONFIG)
 
 
+@pytest.mark.full
+def test_collection_does_not_visit_the_entries_of_a_backfill(examined) -> None:
+    async def scenario(world: World) -> None:
+        await populate(world)
+        examined.clear()
+        await cypher(world.nodes[0], "CREATE CONSTRAINT FOR (n:N) REQUIRE n.id IS UNIQUE")
+        await cypher(world.nodes[0], "CREATE INDEX FOR (n:N) ON (n.rank)")
+        await cypher(world.nodes[0], "CALL db.awaitIndexes()")
+        await asyncio.sleep(RETENTION_S + 2)
+        assert examined
+        assert sum(pairs for _, pairs, _ in examined) == 0
+
+    play(1, scenario, nodes=1, config=CONFIG)
+
+
 def test_passes_are_full_while_an_earlier_release_may_open_the_store(examined, monkeypatch) -> None:
     async def scenario(world: World) -> None:
         await populate(world)
@@ -75,6 +92,7 @@ def test_passes_are_full_while_an_earlier_release_may_open_the_store(examined, m
     play(1, scenario, nodes=1, config=CONFIG)
 
 
+@pytest.mark.full
 def test_no_full_pass_follows_a_load(examined) -> None:
     async def scenario(world: World) -> None:
         await backed_up(world)
