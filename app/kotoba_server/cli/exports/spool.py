@@ -1,37 +1,67 @@
-"""Spool: keeps batches of rows on disk between the two passes of a writer."""
+"""Spool: keeps batches of rows on disk, compressed, between the two passes of a writer.
+
+It is a queue of segment files. Each is deleted once it has been read, so the output grows into the
+space that the spool frees.
+"""
 
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Iterator, Sized
+from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any, Final
 
-import orjson
+import msgspec
 
+from cluster_core.jobs.archive.compression import zstd
+from kotoba_server.cli.exports.atomic_files import write_errors
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["Spool"]
 
+_SEGMENT_BYTES_MIN: Final = 16 << 20
+_SEGMENT_SHARE: Final = 0.1
+"""Segments grow with the spool, so that a terabyte needs about 100 open files."""
+_LENGTH_BYTES: Final = 8
+
 
 class Spool:
-    """An unnamed temporary file, which disappears even if the process is killed."""
+    """Unnamed temporary files, which disappear even if the process is killed."""
 
     def __init__(self, folder: Path | None) -> None:
-        self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115
+        self._folder = folder
+        self._segments = deque[IO[bytes]]()
         self._rows = 0
+        self._size = 0
 
-    def add(self, rows: Sequence[Any]) -> None:
-        self._file.write(orjson.dumps(rows, option=orjson.OPT_APPEND_NEWLINE))
+    def add(self, rows: Sized) -> None:
+        """Raises CommandFailed, naming the folder, which for a pipe is not that of the output."""
+        packed = zstd.compress(msgspec.msgpack.encode(rows), 1)
+        segments, limit = self._segments, max(_SEGMENT_BYTES_MIN, self._size * _SEGMENT_SHARE)
+        with write_errors(f"a temporary file in {self._folder or tempfile.gettempdir()}"):
+            if not segments or segments[-1].tell() >= limit:
+                segments.append(tempfile.TemporaryFile(dir=self._folder))  # noqa: SIM115
+            segments[-1].write(len(packed).to_bytes(_LENGTH_BYTES) + packed)
+            segments[-1].flush()
         self._rows += len(rows)
+        self._size += len(packed)
 
-    def batches(self, meter: Meter, phase: str) -> Iterator[list[Any]]:
-        """Yield the batches as they were added, and show the progress."""
+    def batches(self, meter: Meter, phase: str, batch_type: type[Sized] = list) -> Iterator[Any]:
+        """Remove and yield the batches as they were added, and show the progress."""
         meter.begin(phase, self._rows)
-        self._file.seek(0)
-        for rows in map(orjson.loads, self._file):
-            yield rows
-            meter.advance(meter.rows + len(rows), len(rows))
+        while self._segments:
+            with self._segments[0] as segment:
+                segment.seek(0)
+                while length := int.from_bytes(segment.read(_LENGTH_BYTES)):
+                    encoded = zstd.decompress(segment.read(length))
+                    rows = msgspec.msgpack.decode(encoded, type=batch_type)
+                    yield rows
+                    meter.advance(meter.rows + len(rows), len(rows))
+            self._segments.popleft()
 
     def close(self) -> None:
-        self._file.close()
+        for segment in self._segments:
+            with suppress(OSError):  # closing repeats a write that has failed
+                segment.close()
