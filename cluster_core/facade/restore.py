@@ -8,6 +8,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
 from cluster_core.errors import NotFound
 from cluster_core.facade.base import FacadeBase, invalid_argument
+from cluster_core.jobs.archive.record_pages import RecordKind
 from cluster_core.jobs.backup.backups import ArchivePage
 from cluster_core.jobs.ingest.planning import RestoreRequest
 from cluster_core.jobs.ingest.restores import Restores
@@ -33,15 +34,17 @@ class RestoreApi(FacadeBase):
         after: Timestamp | None = None,
         upto: Timestamp | None = None,
         cursor: bytes = b"",
+        records: RecordKind | None = None,
     ) -> ArchivePage:
         """Return a segment of ``partition`` as of ``upto``, or of its changes since ``after``.
 
         ``upto`` must be a closed timestamp in all partitions, and defaults to the latest one.
+        With ``records``, it is a record page of ``nodes``, ``edges`` or ``all`` instead.
         Raises NotFound, InvalidRequest, HistoryCollected or Unavailable.
         """
         database, deadline = self._open.id, self._deadline(None)
         return await self.node.backups.page(
-            partition, after, upto, cursor, deadline, database=database
+            partition, after, upto, cursor, deadline, database=database, records=records
         )
 
     # Restore.

@@ -47,6 +47,7 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     TransactionResult,
 )
+from cluster_core.jobs.archive.record_pages import RecordKind
 from cluster_core.jobs.backup.backups import ArchivePage
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation
@@ -266,6 +267,7 @@ class Graph(CypherDatabase, Protocol):
         after: Timestamp | None = None,
         upto: Timestamp | None = None,
         cursor: bytes = b"",
+        records: RecordKind | None = None,
     ) -> ArchivePage: ...
 
     async def get_distribution_stats(self) -> DistributionStats: ...

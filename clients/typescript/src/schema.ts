@@ -15311,6 +15311,8 @@ export interface operations {
                 upto?: string;
                 /** @description `Kotoba-Cursor` from the previous response. Send it with the same `upto`. */
                 cursor?: string;
+                /** @description Return a record page of these entities at `upto`, for an export. */
+                records?: "nodes" | "edges" | "all";
             };
             header?: never;
             path?: never;
@@ -15318,7 +15320,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A compressed CAR archive. An empty segment need not be the last. */
+            /** @description A compressed CAR archive, or with `records` a record page. An empty segment need not be the last. */
             200: {
                 headers: {
                     /** @description The id of the cluster. */
@@ -15333,6 +15335,7 @@ export interface operations {
                 };
                 content: {
                     "application/zstd": string;
+                    "application/vnd.msgpack": string;
                 };
             };
             /** @description `unauthorized`: Unauthorized */
@@ -20226,6 +20229,8 @@ export interface operations {
                 upto?: string;
                 /** @description `Kotoba-Cursor` from the previous response. Send it with the same `upto`. */
                 cursor?: string;
+                /** @description Return a record page of these entities at `upto`, for an export. */
+                records?: "nodes" | "edges" | "all";
             };
             header?: never;
             path: {
@@ -20236,7 +20241,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A compressed CAR archive. An empty segment need not be the last. */
+            /** @description A compressed CAR archive, or with `records` a record page. An empty segment need not be the last. */
             200: {
                 headers: {
                     /** @description The id of the cluster. */
@@ -20251,6 +20256,7 @@ export interface operations {
                 };
                 content: {
                     "application/zstd": string;
+                    "application/vnd.msgpack": string;
                 };
             };
             /** @description `unauthorized`: Unauthorized */

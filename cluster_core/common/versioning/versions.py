@@ -19,6 +19,9 @@ SPENT_RUNS: Final = 13
 ALIASES: Final = 13
 """Database aliases. An older leader would drop their targets, or reuse their names."""
 
+RECORD_PAGES: Final = 13
+"""A ``SegmentRequest`` for the records of nodes or edges."""
+
 CLONES: Final = 13
 """A restore whose source is a live database of the same cluster."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -19,7 +20,7 @@ from cluster_core.common.reports.status import BackupJobStatus, BackupStatus
 from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.common.versioning.versions import DATABASES, require_version
+from cluster_core.common.versioning.versions import DATABASES, RECORD_PAGES, require_version
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -29,12 +30,14 @@ from cluster_core.errors import (
 from cluster_core.graph.model.events import EventType
 from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.record_pages import RecordKind
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.job_table import JobTable
 from cluster_core.jobs.backup.jobs import Backup, BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.backup.runner import BackupRunner, RunnerContext
 from cluster_core.jobs.backup.segment_reader import (
+    CLOSED_WITHIN_S,
     POSITION_BYTES_MAX,
     SegmentReader,
     SegmentRequest,
@@ -55,7 +58,7 @@ ARCHIVE_SHARE: Final = 0.5
 
 
 class ArchivePage(NamedTuple):
-    """One segment in backup format (``jobs/archive/segments.py``), as returned to a client."""
+    """One segment in backup format, or a record page (``jobs/archive/``), for a client."""
 
     packed: bytes
     cluster_id: str
@@ -163,6 +166,7 @@ class Backups:
         *,
         by_time: bool = False,
         database: int = 0,
+        records: RecordKind | None = None,
     ) -> ArchivePage:
         """See :meth:`~cluster_core.cluster.KotobaCluster.archive_page`."""
         info = self._databases.by_id(database)
@@ -171,6 +175,11 @@ class Backups:
         if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
+        if records is not None:
+            require_version(self._context.router.cluster_version(), RECORD_PAGES, "a record page")
+            if after is not None:
+                raise invalid([{"where": "after", "why": "cannot be combined with records"}])
+            await self._wait_until_closed(info.partitions.groups, upto or 0)
         await self._closed.announced(info.partitions.groups, deadline)
         closed = self._closed.among(info.partitions.groups)
         span = Span(self._context.cluster_id, after, closed if upto is None else upto)
@@ -179,7 +188,14 @@ class Backups:
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
         step = SegmentRequest(
-            "send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time, database=database
+            records or "send",
+            span,
+            "",
+            ARCHIVE_SHARE,
+            partition,
+            cursor,
+            by_time=by_time,
+            database=database,
         )
         reading, own = self._context.reading, self._context.router.node_id
         trouble: KotobaError = Unavailable(f"no server with partition {partition} is reachable")
@@ -198,9 +214,16 @@ class Backups:
                     span.upto,
                     closed,
                     piece.position,
-                    piece.name is None,
+                    piece.name is None and records is None,
                 )
         raise trouble
+
+    async def _wait_until_closed(self, groups: range, timestamp: Timestamp) -> None:
+        """Wait briefly: an export reads at the time of a query, which closes a tick later."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLOSED_WITHIN_S):
+                while self._closed.among(groups) < timestamp:
+                    await asyncio.wait([self._closed.advanced()], timeout=LOOK_EVERY_S)
 
     # Background work.
 

@@ -28,19 +28,28 @@ from cluster_core.common.scheduling.scheduler import SLICE_S, give_way
 from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.record_pages import RecordKind, RecordPageBuilder
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import added, sum_of
 from cluster_core.jobs.archive.segments import Segment, SegmentBuilder, encode_page
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.jobs import Share
 from cluster_core.jobs.backup.pins import collected
+from cluster_core.jobs.backup.runs import read_runs
 from cluster_core.jobs.backup.scanner import BackupScanner, Found
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.storage import keys
 
-__all__ = ["POSITION_BYTES_MAX", "SegmentReader", "SegmentRequest", "SegmentResult"]
+__all__ = [
+    "CLOSED_WITHIN_S",
+    "POSITION_BYTES_MAX",
+    "SegmentReader",
+    "SegmentRequest",
+    "SegmentResult",
+]
 
 log = logging.getLogger("kotoba.backup")
 
@@ -68,11 +77,12 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``write``: write the segment at ``position`` to the target.
     - ``send``: return that segment to the caller.
     - ``sum``: return the checksum of the rows from ``position`` to ``until`` or the end.
+    - ``nodes``, ``edges``, ``all``: return the record page at ``position`` to the caller.
 
     ``partition`` is relative to the database, like every partition number in a backup.
     """
 
-    wanted: Literal["look", "write", "send", "sum"]
+    wanted: Literal["look", "write", "send", "sum", "nodes", "edges", "all"]
     span: Span
     target: str
     share: Share
@@ -192,6 +202,8 @@ class SegmentReader:
             if step.wanted == "look":
                 return SegmentResult()
             async with state.room:
+                if step.wanted in ("nodes", "edges", "all"):
+                    return await self._record_page(step, step.wanted)
                 return await (self._sum if step.wanted == "sum" else self._page)(step, state)
         except (BackupDamaged, TargetFailed) as error:
             log.warning("a backup is held up here: %s", error)
@@ -252,6 +264,24 @@ class SegmentReader:
             return await self._fill(draft, found, step, replica)
         finally:
             _require_kept(replica, step.span)  # also explains an error about a missing version
+
+    async def _record_page(self, step: SegmentRequest, kind: RecordKind) -> SegmentResult:
+        replica = await self._closed_replica(step)
+        table = keys.table_prefix(replica.group, keys.ENTITY)
+        runs = read_runs(self._engine, table + step.position, keys.after(table), step.span.upto)
+        page, looked = RecordPageBuilder(kind, self._partitions_of(step).count), 0
+        while True:
+            async with self._slice(step) as is_over:
+                _require_kept(replica, step.span)
+                for run in runs:
+                    page.add(run.keys, run.records)
+                    if page.is_full or (looked := looked + run.pairs_read) >= LOOKED_MAX:
+                        position = run.following.removeprefix(table)
+                        return SegmentResult(position=position, packed=page.encoded())
+                    if is_over():
+                        break
+                else:
+                    return SegmentResult(packed=page.encoded())
 
     async def _closed_replica(self, step: SegmentRequest) -> Replica:
         loop, deadline = asyncio.get_running_loop(), within(CLOSED_WITHIN_S)

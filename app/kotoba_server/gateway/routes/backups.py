@@ -30,6 +30,7 @@ BODY_BYTES_MAX: Final = 96 << 10
 router: Final = new_router(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
 _PAGE: Final = "application/zstd"
+_RECORD_PAGE: Final = "application/vnd.msgpack"
 
 _Name = Annotated[str, Path(examples=["audit"])]
 
@@ -164,8 +165,12 @@ def _header(description: str) -> dict[str, object]:
     response_class=Response,
     responses={
         200: {
-            "description": "A compressed CAR archive. An empty segment need not be the last.",
-            "content": {_PAGE: {"schema": {"type": "string", "format": "binary"}}},
+            "description": "A compressed CAR archive, or with `records` a record page. "
+            "An empty segment need not be the last.",
+            "content": {
+                media_type: {"schema": {"type": "string", "format": "binary"}}
+                for media_type in (_PAGE, _RECORD_PAGE)
+            },
             "headers": {
                 "Kotoba-Cluster": _header("The id of the cluster."),
                 "Kotoba-Closed": _header("No partition changes at or before this timestamp."),
@@ -188,6 +193,7 @@ async def get_archive(
         after=time_of(parameters.after, "query.after"),
         upto=time_of(parameters.upto, "query.upto"),
         cursor=bytes.fromhex(parameters.cursor or ""),
+        records=parameters.records,
     )
     headers = {
         "cache-control": "no-store",
@@ -196,4 +202,5 @@ async def get_archive(
         "kotoba-upto": format_timestamp(page.upto),
         **({} if page.cursor is None else {"kotoba-cursor": page.cursor.hex()}),
     }
-    return Response(page.packed, media_type=_PAGE, headers=headers)
+    media_type = _RECORD_PAGE if parameters.records else _PAGE
+    return Response(page.packed, media_type=media_type, headers=headers)

@@ -8,6 +8,7 @@ from pydantic import Field
 
 from cluster_core.catalog.databases import DATABASES_MAX
 from cluster_core.common.reports import status
+from cluster_core.jobs.archive.record_pages import RecordKind
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
 from cluster_core.jobs.backup.jobs import EVERY_S_MAX, SHARE_MIN
 from cluster_core.jobs.backup.pins import LEASE_S_MAX
@@ -146,4 +147,8 @@ class ArchiveParameters(NoParameters):
             pattern=f"^([0-9a-f]{{2}}){{1,{POSITION_BYTES_MAX}}}$",
             description="`Kotoba-Cursor` from the previous response. Send it with the same `upto`.",
         ),
+    ] = None
+    records: Annotated[
+        Omissible[RecordKind],
+        Field(description="Return a record page of these entities at `upto`, for an export."),
     ] = None
