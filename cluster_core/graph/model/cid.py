@@ -9,6 +9,7 @@ libipld produces the text in 0.3 µs; ``base64.b32encode`` with trimming takes 5
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from libipld import decode_multibase, encode_multibase
@@ -16,7 +17,15 @@ from libipld import decode_multibase, encode_multibase
 from cluster_core.common.types import Digest
 from cluster_core.errors import InvalidRequest
 
-__all__ = ["any_cid_text", "cid_bytes", "cid_text", "is_cid", "parse_any_cid", "parse_cid"]
+__all__ = [
+    "any_cid_text",
+    "cid_bytes",
+    "cid_text",
+    "cid_texts",
+    "is_cid",
+    "parse_any_cid",
+    "parse_cid",
+]
 
 PREFIX: Final = b"\x01\x71\x12\x20"
 """Version 1, codec dag-cbor, hash sha2-256, 32 bytes."""
@@ -34,6 +43,15 @@ def cid_bytes(digest: Digest) -> bytes:
 def cid_text(digest: Digest) -> str:
     """The text of the CID of our block with ``digest``."""
     return encode_multibase("b", PREFIX + digest)
+
+
+def cid_texts(digests: Sequence[Digest]) -> list[str]:
+    """Like :func:`cid_text` for each digest, in one call to the encoder.
+
+    Four bytes pad each CID to 64 characters, of which the last is the ``b`` that begins the next.
+    """
+    text = encode_multibase("b", PREFIX + (b"\0\0\0\1" + PREFIX).join(digests))
+    return [text[start : start + _TEXT_LENGTH] for start in range(0, 64 * len(digests), 64)]
 
 
 def parse_cid(text: str, where: str = "cid") -> Digest:

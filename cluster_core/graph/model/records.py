@@ -62,6 +62,7 @@ __all__ = [
     "all_properties",
     "decode_record",
     "decode_records",
+    "edge_columns",
     "edge_ends",
     "edge_form",
     "encode_record",
@@ -485,6 +486,21 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
         return edge[1:3]
     content = decode_block(record[BLOCK_OFFSET:])
     return linked_digest(content["source"]), linked_digest(content["target"])
+
+
+def edge_columns(records: Sequence[bytes]) -> tuple[list[Digest], list[Digest], list[str]]:
+    """Return the sources, targets and labels of edges. First versions are only sliced."""
+    sources, targets, labels = [], [], []
+    for record in records:
+        if record[0] == EDGE:
+            _, _, source, target, size = _EDGE_PARTS.unpack_from(record)
+            (label,) = _decoded_labels(record[_EDGE_LABEL : _EDGE_LABEL + size])
+        else:
+            (source, target), (label,) = edge_ends(record), record_labels(record)
+        sources.append(source)
+        targets.append(target)
+        labels.append(label)
+    return sources, targets, labels
 
 
 def split_edge(record: bytes) -> tuple[str, bytes, bytes]:

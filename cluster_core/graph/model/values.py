@@ -54,6 +54,7 @@ __all__ = [
     "properties_to_json",
     "value_from_json",
     "value_to_json",
+    "written_properties",
 ]
 
 INT_MIN: Final = -(1 << 63)
@@ -372,6 +373,17 @@ _SPELLED: Final = frozenset((bytes, Link, Point, *TEMPORAL_TYPES.values()))
 
 def properties_to_json(properties: dict[str, Value]) -> dict[str, Any]:
     return {name: value_to_json(value) for name, value in properties.items()}
+
+
+def written_properties(properties: dict[str, Value]) -> dict[str, Any]:
+    """Return the JSON form of ``properties``: the same dict if no value needs conversion."""
+    for value in properties.values():
+        if type(value) not in _JSON_ALREADY and not (type(value) is float and isfinite(value)):
+            return properties_to_json(properties)
+    return properties
+
+
+_JSON_ALREADY: Final = frozenset((str, int, bool, type(None)))
 
 
 def _base64(raw: bytes) -> str:

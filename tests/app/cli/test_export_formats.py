@@ -7,7 +7,6 @@ import csv
 import errno
 import json
 import os
-from math import inf, nan
 
 import httpx
 import networkx as nx
@@ -18,41 +17,14 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.cypher.runtime import result as result_buffer
-from kotoba_client import AsyncClient, Link, Point, Temporal
+from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.gateway.schemas.values import CID_EXAMPLE
+from tests.app.cli.export_graphs import NAMES, VALUES
 from tests.fuzz.runs import serving
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
-VALUES = [
-    *(-(1 << 63), (1 << 63) - 1, 1.0, -1e-300, True, b"", b"\xfb\xff", Link(CID_EXAMPLE)),
-    *("", "NA", " a ", "=1+1", "'", 'a,"b"\t;\r\n<&>\r', "\0\x01\uffff", "-5", "é"),
-    *([], ["a;b", ""], ["a", "b"], ["[a, b]"], [-1, 2], [1, 1.5, None], Point(1, 2)),
-    Temporal("date", "1984-10-11"),
-    Temporal("date", "-0001-01-01"),
-    Temporal("localtime", "12:00:00.000000001"),
-    Temporal("time", "12:00+01:00"),
-    Temporal("localdatetime", "2020-01-02T03:04:05.5"),
-    Temporal("datetime", "2020-01-02T03:04Z"),
-    Temporal("datetime", "2020-01-02T03:04+01:00[Europe/Berlin]"),
-    Temporal("duration", "P1M2DT3S"),
-    *(nan, inf, -inf, [1.0, nan], [inf, -inf, 1.0], [-inf]),
-]
-NAMES = [
-    "=x",
-    " a ",
-    "a:int",
-    ":ID",
-    '"',
-    "a\nb",
-    "~id",
-    "id",
-    "Größe (m)",
-    "/",
-    "__index_level_0__",
-]
 PROPERTIES = {f"p{n}": value for n, value in enumerate(VALUES)} | dict.fromkeys(NAMES, 1)
 VARYING = """UNWIND range(1, 5000) AS n RETURN n, CASE n WHEN 5000 THEN 0.5 ELSE 1 END AS wider,
     CASE n WHEN 5000 THEN 'x' ELSE 1 END AS mixed, CASE n WHEN 5000 THEN {a: [1]} END AS late"""

@@ -128,6 +128,8 @@ class FakeNode:
         if path.startswith(("/v1/nodes?", "/v1/edges?")):
             self.deletions.append(path.removeprefix("/v1/"))
             return 200, json.dumps(self.steps.pop(0)).encode(), {}
+        if path.startswith(("/v1/pins/", "/v1/partitions")):
+            return _problem(403, "forbidden")
         assert path == "/v1/blocks"
         return self._archive(json.loads(body)["cids"])
 
@@ -215,7 +217,7 @@ class FakeNode:
                 self.end_headers()
                 self.wfile.write(content)
 
-            do_GET = do_POST = do_DELETE = _serve  # noqa: N815
+            do_GET = do_POST = do_PUT = do_DELETE = _serve  # noqa: N815
 
             def log_message(self, format: str, *_: object) -> None:
                 pass

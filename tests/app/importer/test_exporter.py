@@ -84,8 +84,7 @@ async def test_all_pages_come_from_one_snapshot(graph: FakeNode) -> None:
     nodes, edges = [], []
     done = await export(graph, nodes=nodes.extend, edges=edges.extend)
     assert (done.nodes, done.edges, done.timestamp) == (2, 1, "7.00000")
-    asked = [one for one in graph.queries if one["query"]["kind"] != "count"]
-    assert [(one["query"].get("cursor"), one.get("as_of")) for one in asked] == [
+    assert [(one["query"].get("cursor"), one.get("as_of")) for one in graph.queries] == [
         (None, None),
         ("next", None),
         (None, "7.00000"),

@@ -6,8 +6,8 @@ from io import BytesIO
 
 import pytest
 
-from cluster_core.graph.model.cid import cid_text
 from kotoba_server.cli.exports.graph_tables import DelimitedTable
+from kotoba_server.cli.exports.table_batches import TableBatch
 from tests.app.importer.planned import planned, rows_of
 
 
@@ -116,7 +116,7 @@ def test_unquoted_items_in_brackets_are_split_on_request(tmp_path):
 
 def test_an_exported_item_that_looks_like_a_list_reads_back(tmp_path):
     properties, stream = {"v": ['["a", "b"]']}, BytesIO()
-    nodes = [{"cid": cid_text(bytes(32)), "labels": ["P"], "properties": properties}]
+    nodes = TableBatch([[bytes(32)]], [["P"]], [properties])
     table = DelimitedTable("nodes", ",")
     table.observe(nodes)
     table.write(stream, [nodes])

@@ -20,6 +20,7 @@ from kotoba_server.cli.exports.graph_tables import DelimitedTable, ParquetTable
 from kotoba_server.cli.exports.graphml import GraphMl
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.exports.spool import Spool
+from kotoba_server.cli.exports.table_batches import TableBatch, batch_of_entities
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.api import Api
@@ -93,11 +94,14 @@ async def _read(
     url: str, options: ExportOptions, files: dict[str, _GraphFile], car: BinaryIO | None
 ) -> Exported:
     nodes, edges = (files[what].add if what in files else None for what in ("nodes", "edges"))
+    tables = {what: file.add_batch for what, file in files.items() if file.is_table}
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
             await api.follow_alias()
-            exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)
+            exporter = Exporter(
+                api, meter, connections=options.connections, as_of=options.as_of, tables=tables
+            )
             return await exporter.export(nodes=nodes, edges=edges, car=car)
 
 
@@ -134,19 +138,29 @@ class _GraphFile:
         self._stream = stream
         self._writer = _writer(target.format, what)
         self._spool = Spool(target.spool_folder)
+        self.is_table = isinstance(self._writer, DelimitedTable | ParquetTable)
 
     def add(self, entities: Sequence[dict[str, Any]]) -> None:
         with write_errors(self._name):
             if self._writer is None:
                 self._stream.write(b"".join(orjson.dumps(one) + b"\n" for one in entities))
-            else:
+            elif isinstance(self._writer, GraphMl):
                 self._writer.observe(entities)
                 self._spool.add(entities)
+            else:
+                self.add_batch(batch_of_entities(entities))
+
+    def add_batch(self, batch: TableBatch) -> None:
+        assert isinstance(self._writer, DelimitedTable | ParquetTable)
+        self._writer.observe(batch)
+        self._spool.add(batch)
 
     def finish(self, meter: Meter) -> None:
         if self._writer is not None:
             with write_errors(self._name):
-                self._writer.write(self._stream, self._spool.batches(meter, "writing"))
+                batch_type = TableBatch if self.is_table else list
+                batches = self._spool.batches(meter, f"writing {self._name}", batch_type)
+                self._writer.write(self._stream, batches)
 
     def close(self) -> None:
         self._spool.close()

@@ -1,8 +1,5 @@
 """Graph exporter: reads nodes and edges from one snapshot, and writes their blocks as CAR.
 
-The first result page fixes the snapshot's timestamp. Cursors stay in that snapshot, and later
-queries read as of it. At most two pages are in memory, because the next one is prefetched.
-
 A CAR archive has one root, the *manifest*, from which all its blocks are reachable::
 
     {"kind": "kotoba-export", "format": 1, "cluster": "…", "timestamp": "…",
@@ -16,30 +13,31 @@ MVCC garbage collection has removed: links to them lead out of the archive.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any, BinaryIO, Final, Literal, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.model.blocks import decode_block, link_of, linked_digest
 from cluster_core.graph.model.car import CarWriter, archived_blocks
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.graph.model.values import Link
+from cluster_core.jobs.archive.record_pages import RecordKind
+from kotoba_server.cli.exports.snapshot import TIMEOUT_MS, Snapshot, home_of
+from kotoba_server.cli.exports.table_batches import TableBatch
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, one_ahead, together
 from kotoba_server.importer.progress import Meter
 
-__all__ = ["PAGE_ROWS", "Exported", "Exporter"]
+__all__ = ["Exported", "Exporter"]
 
-PAGE_ROWS: Final = 2_000
 _INDEX_LINKS: Final = 10_000
 """Links on one page of an archive's index: 400 KB, well below the 1 MiB that IPLD tools expect."""
 _BLOCKS_ASKED: Final = 500
 """Blocks per request, so that four servers read those of one result page in parallel."""
-_TIMEOUT_MS: Final = 60_000
 
-What = Literal["nodes", "edges"]
 Sink = Callable[[Sequence[dict[str, Any]]], None]
 """Takes each page of nodes or edges."""
 
@@ -83,15 +81,25 @@ class _Wanted(NamedTuple):
 
 
 class Exporter:
-    """Exports the snapshot at ``as_of``, or a current one."""
+    """Exports the snapshot at ``as_of``, or a current one.
+
+    ``tables`` replace the sinks of ``nodes`` and ``edges`` if the cluster serves record pages.
+    """
 
     def __init__(
-        self, api: Api, meter: Meter, *, connections: int, as_of: str | None = None
+        self,
+        api: Api,
+        meter: Meter,
+        *,
+        connections: int,
+        as_of: str | None = None,
+        tables: Mapping[str, Callable[[TableBatch], None]] | None = None,
     ) -> None:
         self._api = api
         self._meter = meter
         self._connections = connections
-        self._as_of = as_of
+        self._snapshot = Snapshot(api, as_of)
+        self._tables = tables or {}
 
     async def export(
         self, *, nodes: Sink | None, edges: Sink | None, car: BinaryIO | None
@@ -101,68 +109,56 @@ class Exporter:
         archive = None if car is None else CarWriter(car)
         node_pages: list[Link] = []
         edge_pages: list[Link] = []
-        if nodes is not None or archive is not None:
-            done.nodes, node_pages = await self._take("nodes", nodes, archive, done)
-        if edges is not None or archive is not None:
-            done.edges, edge_pages = await self._take("edges", edges, archive, done)
-        done.timestamp = self._as_of or ""
+        async with aclosing(self._snapshot):
+            counts = await self._take_tables() if self._tables and archive is None else {}
+            done.nodes, done.edges = counts.get("nodes", 0), counts.get("edges", 0)
+            if "nodes" not in counts and (nodes is not None or archive is not None):
+                done.nodes, node_pages = await self._take("nodes", nodes, archive, done)
+            if "edges" not in counts and (edges is not None or archive is not None):
+                done.edges, edge_pages = await self._take("edges", edges, archive, done)
+        done.timestamp = self._snapshot.timestamp or ""
         if archive is not None:
             archive.finish(self._manifest(archive, done, node_pages, edge_pages))
             done.blocks = archive.blocks
         return done
 
+    async def _take_tables(self) -> dict[str, int]:
+        """Fill all tables in one scan. Return their row counts, or none if that is not possible."""
+        counts = dict.fromkeys(self._tables, 0)
+        kind: RecordKind = "all" if len(counts) > 1 else "nodes" if "nodes" in counts else "edges"
+        if (batches := await self._snapshot.table_batches(kind)) is None:
+            return {}
+        self._meter.begin(" and ".join(counts), 1.0)
+        async for what, batch, progress in one_ahead(batches):
+            self._tables[what](batch)
+            counts[what] += len(batch)
+            self._meter.advance(progress, len(batch))
+        return counts
+
     async def _take(
-        self, what: What, sink: Sink | None, archive: CarWriter | None, done: Exported
+        self, what: str, sink: Sink | None, archive: CarWriter | None, done: Exported
     ) -> tuple[int, list[Link]]:
         """Export nodes or edges; return their count and their index pages in the archive."""
         index = None if archive is None else _Index(archive)
         count = 0
-        self._meter.begin(what, await self._count(what))
-        async for rows in one_ahead(self._pages(what)):
+        self._meter.begin(what, 1.0)
+        async for rows, progress in one_ahead(self._snapshot.entities(what)):
             if sink is not None:
                 sink(rows)
             if index is not None:
                 await self._archive(index, rows, done)
             count += len(rows)
-            self._meter.advance(count, len(rows))
+            self._meter.advance(progress, len(rows))
         if index is None:
             return count, []
         index.close()
         return count, index.pages
 
-    async def _count(self, what: What) -> int | None:
-        """Return the total for the progress display, or None if the cluster cannot provide it."""
-        body = {"query": {"kind": "count", "of": what}, "as_of": self._as_of}
-        try:
-            answer = await self._api.request("POST", "/v1/query", body=body, patience_s=0.0)
-        except CommandFailed:
-            return None
-        document = answer.json()
-        return None if document["truncated"] else int(document["rows"][0]["count"])
-
-    async def _pages(self, what: What) -> AsyncIterator[list[dict[str, Any]]]:
-        query: dict[str, Any] = {"kind": f"find_{what}", "limit": PAGE_ROWS}
-        while True:
-            request: dict[str, Any] = {"query": query, "timeout_ms": _TIMEOUT_MS}
-            if self._as_of is not None and "cursor" not in query:
-                request["as_of"] = self._as_of
-            document = (await self._api.request("POST", "/v1/query", body=request)).json()
-            if self._as_of is None or "cursor" not in query:
-                self._as_of = document["timestamp"]
-            if document["rows"]:
-                yield document["rows"]
-            if document["cursor"] is None:
-                if document["truncated"]:
-                    why = f"the cluster truncated a response ({document['bound']})"
-                    raise CommandFailed(f"{why}: not everything can be exported")
-                return
-            query["cursor"] = document["cursor"]
-
     # Blocks
 
     async def _archive(self, index: _Index, rows: Sequence[dict[str, Any]], done: Exported) -> None:
         """Add every version of the entities in ``rows``, newest first."""
-        wanted = [_Wanted(parse_cid(row["version"]), _place_of(row)) for row in rows]
+        wanted = [_Wanted(parse_cid(row["version"]), home_of(row)) for row in rows]
         for one in wanted:
             index.add(one.digest)
         blocks = await self._blocks(wanted)
@@ -205,7 +201,7 @@ class Exporter:
         body = {
             "cids": [cid_text(one.digest) for one in wanted],
             "source_cids": [one.place for one in wanted],
-            "timeout_ms": _TIMEOUT_MS,
+            "timeout_ms": TIMEOUT_MS,
         }
         answer = await self._api.request("POST", "/v1/blocks", body=body, accept=(404,))
         if answer.status == HTTPStatus.NOT_FOUND:
@@ -240,9 +236,3 @@ class Exporter:
                 "edges": edge_pages,
             }
         )
-
-
-def _place_of(row: dict[str, Any]) -> str:
-    """Return the node whose partition holds the entity."""
-    place: str = row.get("source_cid") or row["cid"]
-    return place

@@ -23,7 +23,7 @@ from cluster_core.graph.evaluation.keyed_operations import MergeResult
 from cluster_core.graph.model.car import archive
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.entities import Edge, Vertex
-from cluster_core.graph.model.values import value_to_json
+from cluster_core.graph.model.values import value_to_json, written_properties
 from cluster_core.graph.requests.operations import OperationResult, TransactionResult
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.results import (
@@ -42,7 +42,6 @@ from cluster_core.scan.results import (
     VersionRow,
 )
 from kotoba_server.gateway.problems import HttpResponse, presentable, problem_document
-from kotoba_server.gateway.schemas.values import written_properties
 
 __all__ = [
     "NO_STORE",

@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import islice
-from math import isfinite
-from types import NoneType
 from typing import Annotated, Any, Final, Literal, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, TypeAdapter, WithJsonSchema
@@ -25,7 +23,6 @@ from cluster_core.graph.model.values import (
     INT_MAX,
     INT_MIN,
     Value,
-    properties_to_json,
     value_from_json,
 )
 from cluster_core.graph.requests.validation import check_items
@@ -54,7 +51,6 @@ __all__ = [
     "between",
     "convert_in_slices",
     "properties_of",
-    "written_properties",
 ]
 
 CID_EXAMPLE: Final = "bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje"
@@ -380,14 +376,3 @@ def _converted(document: dict[str, Any], where: str) -> dict[str, Value]:
     if mistakes:
         raise invalid_request(mistakes)
     return properties
-
-
-def written_properties(properties: dict[str, Value]) -> dict[str, Any]:
-    """Return the JSON form of ``properties``: the same dict if no value needs conversion."""
-    for value in properties.values():
-        if type(value) not in _JSON_ALREADY and not (type(value) is float and isfinite(value)):
-            return properties_to_json(properties)
-    return properties
-
-
-_JSON_ALREADY: Final = frozenset((str, int, bool, NoneType))
