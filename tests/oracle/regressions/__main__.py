@@ -19,6 +19,7 @@ from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import CACHE
 from tests.oracle.regressions import (
     contexts,
+    exports,
     interleavings,
     operations,
     overwrites,
@@ -63,6 +64,8 @@ def main(arguments: list[str] | None = None) -> int:
         last = releases[0], trials.RELEASES[releases[0]]
         if subject is None and re.search(options.only, "operations: "):
             findings.update(operations.examine(*last))
+        if subject is None and re.search(options.only, "exports: "):
+            findings.update(exports.examine(*last, options.seed))
         if subject is None and re.search(options.only, "roles: "):
             scripts = islice(role_scripts.scripts(random.Random(options.seed)), options.roles)
             findings.update(role_scripts.examine(*last, [*scripts]))
