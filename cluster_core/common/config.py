@@ -487,7 +487,7 @@ class BackupConfig:
     """Comma-separated locations under which backups may be written and read: folders that all
     servers share, or s3://, gs:// and az:// buckets. Default: none."""
     page_rows: int = 2_000
-    """Rows in a segment, which is encoded in one turn of the event loop: about 5 ms."""
+    """Rows in a segment, which takes about 5 ms to encode."""
     patience_ms: int = 60_000
     """A running backup is abandoned once its target has failed for this long."""
     lease_ms: int = 86_400_000

@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+DEFERRED_DELETIONS: Final = 13
+"""The positions of a full backup that defers its deletions (``jobs/backup/positions.py``)."""
+
 ACTION_RULES: Final = 13
 """``UserRole.action_rules``, which an older server would ignore and drop."""
 

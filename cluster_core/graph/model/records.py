@@ -22,6 +22,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from hashlib import sha256
 from itertools import repeat
 from struct import Struct
 from typing import Final
@@ -67,6 +68,7 @@ __all__ = [
     "edge_form",
     "encode_record",
     "first_record",
+    "first_version",
     "is_first_version",
     "is_named",
     "next_record",
@@ -348,6 +350,16 @@ def _first_digest(entity: EntityId, record: bytes) -> Digest:
     if not digest.startswith(entity):
         raise StorageFailed("a record on this server's disk is damaged", private=entity.hex())
     return digest
+
+
+def first_version(entity: EntityId, record: bytes) -> tuple[Digest, bytes] | None:
+    """Return the digest and the block of a compact record; None if it is whole or corrupt."""
+    form = record[0]
+    if not VERTEX <= form <= EDGE or len(record) < _REST[form] + 2:
+        return None
+    digest = sha256(block := record_block(record)).digest()
+    known = entity if form == EDGE else entity + record[_DIGEST_REST]
+    return (digest, block) if digest.startswith(known) else None
 
 
 def record_created_at(record: bytes, timestamp: Timestamp) -> Timestamp:

@@ -14,7 +14,7 @@ The blocks of the versions follow in row order, so the name authenticates every 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
@@ -44,11 +44,14 @@ __all__ = [
     "RequestKey",
     "Segment",
     "SegmentBuilder",
+    "archive_of",
+    "compressed",
     "decode_firsts",
     "decode_page",
     "decompressed",
     "encode_page",
     "pages_of_firsts",
+    "root_of",
 ]
 
 FORMAT: Final = 1
@@ -146,14 +149,21 @@ class SegmentBuilder:
             or self._block_bytes >= PAGE_BYTES_MAX // 4
         )
 
-    def add(self, row: Row) -> None:
-        self.page.rows.append(row)
-        self._root_bytes += _ROW_BYTES + (len(row.ends.label.encode()) if row.ends else 0)
-        self._block_bytes += _SECTION_BYTES + len(row.block)
+    def room(self) -> int:
+        """Return the number of rows that may still be added."""
+        return self._rows_max - len(self.page)
 
-    def add_key(self, key: RequestKey) -> None:
-        self.page.keys.append(key)
-        self._root_bytes += _SECTION_BYTES + len(key.entry)
+    def add(self, rows: Sequence[Row], keys: Sequence[RequestKey] = ()) -> None:
+        self.page.rows.extend(rows)
+        self.page.keys.extend(keys)
+        self._root_bytes += _ROW_BYTES * len(rows)
+        self._block_bytes += _SECTION_BYTES * len(rows)
+        for row in rows:
+            self._block_bytes += len(row.block)
+            if row.ends:
+                self._root_bytes += len(row.ends.label.encode())
+        for key in keys:
+            self._root_bytes += _SECTION_BYTES + len(key.entry)
 
 
 # A *usual* row is live and replaces nothing, as in full backups and bulk loads. It has a fixed
@@ -192,10 +202,25 @@ _USUAL_PLACES: Final = _usual_places()
 
 def encode_page(page: Segment) -> tuple[Digest, bytes]:
     """Return the segment's name and bytes. Equal segments have equal names."""
+    name, unpacked = archive_of(page, root_of(page))
+    return name, compressed(unpacked)
+
+
+def root_of(page: Segment) -> bytes:
+    """Encode the root: the first step of :func:`encode_page`, for callers that yield between."""
     assert len(page) <= PAGE_ROWS_MAX
-    root = _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
-    blocks = [(row.version, row.block) for row in page.rows if row.version is not None]
-    return _packed(root, blocks, _LEVEL)
+    return _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
+
+
+def archive_of(page: Segment, root: bytes) -> tuple[Digest, bytes]:
+    """Return the segment's name and its uncompressed bytes."""
+    return _archived(
+        root, [(row.version, row.block) for row in page.rows if row.version is not None]
+    )
+
+
+def compressed(unpacked: bytes, level: int = _LEVEL) -> bytes:
+    return zstd.compress(unpacked, level)
 
 
 def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -> Iterator[bytes]:
@@ -210,7 +235,7 @@ def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -
         yield from pages_of_firsts(digests[half:], blocks[half:], at)
     elif blocks:
         root = _root_of_firsts(digests, at)
-        yield _packed(root, zip(digests, blocks, strict=True), _LEVEL_IN_HASTE)[1]
+        yield compressed(_archived(root, zip(digests, blocks, strict=True))[1], _LEVEL_IN_HASTE)
 
 
 def _root_of_firsts(digests: list[Digest], at: Timestamp) -> bytes:
@@ -219,14 +244,12 @@ def _root_of_firsts(digests: list[Digest], at: Timestamp) -> bytes:
     return _root_of([], len(digests), b"".join(parts))
 
 
-def _packed(
-    root: bytes, blocks: Iterable[tuple[Digest, bytes]], level: int
-) -> tuple[Digest, bytes]:
+def _archived(root: bytes, blocks: Iterable[tuple[Digest, bytes]]) -> tuple[Digest, bytes]:
     name = digest_of(root)
     unpacked = archive([(name, root), *blocks], roots=[name])
     assert len(root) <= ROOT_BYTES_MAX
     assert len(unpacked) <= PAGE_BYTES_MAX
-    return name, zstd.compress(unpacked, level)
+    return name, unpacked
 
 
 def _root_of(keys: list[RequestKey], count: int, rows: bytes) -> bytes:

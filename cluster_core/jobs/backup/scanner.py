@@ -1,8 +1,7 @@
 """Backup scanner: reads a replica's rows and idempotency records in key order.
 
-A *position* is a key without its group. Tables are read in the order of their letters: batch
-responses, requests and entities for a full backup; changes, then requests by time for an
-increment. A position therefore means the same on every replica, and any replica can resume a scan.
+A full backup reads sorted runs (``runs.py``), and an increment follows the change log. Any replica
+can resume a scan at a position that another has reached (``positions.py``).
 
 The caller ensures that the replica has applied everything up to the backup's end, and checks after
 reading that it has kept its history since the backup's start.
@@ -10,9 +9,10 @@ reading that it has kept its history since the backup's start.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from hashlib import sha256
-from typing import Final
+from itertools import compress
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -22,9 +22,12 @@ from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.errors import BackupDamaged, HistoryCollected
 from cluster_core.graph.model.blocks import NONCE_BYTES
+from cluster_core.graph.model.records import first_version
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import Row, row_of
-from cluster_core.jobs.archive.segments import RequestKey
+from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, RequestKey
+from cluster_core.jobs.backup.positions import SECOND_PASS, in_first_pass, split_deferred
+from cluster_core.jobs.backup.runs import RUN_BYTES, Run, read_runs
 from cluster_core.replication.evaluation import timed_since
 from cluster_core.storage import keys, mvcc
 from cluster_core.txn.idempotency import (
@@ -36,9 +39,6 @@ from cluster_core.txn.idempotency import (
 
 __all__ = ["BackupScanner", "Found"]
 
-Found = tuple[bytes, Sequence[Row], Sequence[RequestKey]]
-"""The position after a scanned pair, and what the pair yielded: usually at most one row."""
-
 _GROUP_BYTES: Final = 2
 _TABLE_BYTES: Final = 3
 
@@ -46,23 +46,50 @@ _UNTIMED: Final = b"\xff"
 """The prefix of positions in an increment that must scan all requests. It sorts last."""
 
 
+class Found(NamedTuple):
+    """The result of one short step of a scan, and the position after it."""
+
+    position: bytes
+    rows: Sequence[Row] = ()
+    requests: Sequence[RequestKey] = ()
+    pairs_read: int = 1
+
+
 class BackupScanner:
-    """Scans one partition. A full backup includes the deletions of the last ``recent_ms``."""
+    """Scans one partition. A full backup includes the deletions of the last ``recent_ms``.
+
+    No step yields more live rows than ``room()``, which must be positive.
+    """
 
     def __init__(
-        self, engine: Engine, partitions: Partitions, relative: int, span: Span, recent_ms: int
+        self,
+        engine: Engine,
+        partitions: Partitions,
+        relative: int,
+        span: Span,
+        recent_ms: int,
+        *,
+        room: Callable[[], int] = lambda: PAGE_ROWS_MAX,
+        defers_deletions: bool = False,
     ) -> None:
         self._engine = engine
         self._partition = relative
         self._group = partitions.groups[relative]
         self._span = span
-        self._recent = span.upto - (recent_ms << COUNTER_BITS)
+        self._recent = max(0, span.upto - (recent_ms << COUNTER_BITS))
+        self._room = room
+        self._defers_deletions = defers_deletions
+        self.next_pass: bytes | None = None
+        """Once a scan is exhausted: the position of its deferred deletions, if it has any."""
 
     def everything(self, position: bytes) -> Iterator[Found]:
         """Scan from ``position``. Each table is read as it is when the scan reaches it."""
         if self._span.after is None:
             yield from self._all_requests(position)
-            yield from self.rows(position)
+            if position.startswith(SECOND_PASS):
+                yield from self._second_pass(position.removeprefix(SECOND_PASS))
+            else:
+                yield from self._first_pass(*split_deferred(position))
             return
         yield from self.rows(position)
         is_untimed = position.startswith(_UNTIMED)
@@ -70,8 +97,8 @@ class BackupScanner:
         if position.startswith(keys.ASKED) or (not is_untimed and self._is_timed()):
             yield from self._timed_requests(max(self._span.after, self._recent), position)
         else:
-            for reached, rows, found in self._all_requests(position[1:] if is_untimed else b""):
-                yield _UNTIMED + reached, rows, found
+            for found in self._all_requests(position[1:] if is_untimed else b""):
+                yield found._replace(position=_UNTIMED + found.position)
 
     def by_time(self, position: bytes) -> Iterator[Found]:
         """Like :meth:`everything` for an increment, but never scans older requests.
@@ -95,7 +122,7 @@ class BackupScanner:
         group = self._group
         begin, end = keys.asked(group, after + 1, b""), keys.asked(group, self._span.upto + 1, b"")
         for key, _ in self._engine.scan(DATA, *self._within(begin, end, position)):
-            yield key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :])
+            yield Found(key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :]))
 
     def _asked(self, name: bytes) -> list[RequestKey]:
         """Look up a record. Skip it if aborted or expired; if renewed since, it is archived
@@ -113,11 +140,14 @@ class BackupScanner:
         return found
 
     def rows(self, position: bytes, until: bytes | None = None) -> Iterator[Found]:
-        """Scan only rows, which are the same on all replicas whenever they are read."""
+        """Scan only rows, which are the same on all replicas whenever they are read.
+
+        Deletions are never deferred here. Each cancels its last version in a checksum.
+        """
         after, group = self._span.after, self._group
         if after is None:
-            prefix = keys.table_prefix(group, keys.ENTITY)
-            return self._entities(*self._within(prefix, keys.after(prefix), position, until))
+            runs = self._runs(split_deferred(position)[1], until and split_deferred(until)[1])
+            return (found for run in runs for found in self._steps(run))
         begin, end = (
             keys.change(group, after + 1, b""),
             keys.change(group, self._span.upto + 1, b""),
@@ -131,26 +161,48 @@ class BackupScanner:
         end = end if until is None else min(end, prefix + until)
         return min(max(begin, prefix + position), end), end
 
-    def _entities(self, begin: bytes, end: bytes) -> Iterator[Found]:
-        scan, upto, done = self._engine.scan(DATA, begin, end), self._span.upto, b""
-        for key, record in scan:
-            user_key, written = keys.split_version(key)
-            if user_key == done:
-                scan.seek(done + keys.ALL_VERSIONS)
-            elif written > upto:
-                yield key[_GROUP_BYTES:] + b"\0", (), ()
-            else:
-                done = user_key
-                rows = self._at_the_end(keys.entity_id(key), written, record)
-                yield user_key[_GROUP_BYTES:] + keys.ALL_VERSIONS, rows, ()
+    def _runs(self, position: bytes, until: bytes | None = None) -> Iterator[Run]:
+        prefix = keys.table_prefix(self._group, keys.ENTITY)
+        begin, end = self._within(prefix, keys.after(prefix), position, until)
+        upto = self._span.upto
+        return read_runs(self._engine, begin, end, upto, RUN_BYTES, deleted_after=self._recent)
 
-    def _at_the_end(self, entity: EntityId, written: Timestamp, record: bytes) -> Sequence[Row]:
-        if record:
-            return (_checked(entity, written, record, None),)
-        before = self._before(entity, written) if written > self._recent else None
+    def _first_pass(self, deferred: EntityId, position: bytes) -> Iterator[Found]:
+        for run in self._runs(position):
+            # Another server may have begun to defer before this one learned the cluster version.
+            defers = (deferred or self._defers_deletions) and not all(run.records)
+            if defers and not deferred:
+                deferred = keys.entity_id(run.keys[run.records.index(b"")])
+            for found in self._steps(_only(run, live=True) if defers else run):
+                yield found._replace(position=in_first_pass(deferred, found.position))
+        if deferred:
+            self.next_pass = SECOND_PASS + keys.ENTITY + deferred
+
+    def _second_pass(self, position: bytes) -> Iterator[Found]:
+        for run in self._runs(position):
+            for found in self._steps(_only(run, live=False)):
+                yield found._replace(position=SECOND_PASS + found.position)
+
+    def _steps(self, run: Run) -> Iterator[Found]:
+        """Convert a run to rows: the live records between two deletions together."""
+        records, begin = [*run.records, b""], 0
+        while begin < len(run.keys):
+            if records[begin]:
+                end = min(records.index(b"", begin), begin + self._room())
+                rows = _live_rows(run.keys[begin:end], records[begin:end])
+            else:
+                end, rows = begin + 1, self._deletion(run.keys[begin])
+            last = run.keys[end - 1][_GROUP_BYTES : -keys.TIMESTAMP_BYTES]
+            yield Found(last + keys.ALL_VERSIONS, rows, pairs_read=0)
+            begin = end
+        yield Found(run.following[_GROUP_BYTES:], pairs_read=run.pairs_read)
+
+    def _deletion(self, key: bytes) -> list[Row]:
+        entity, written = keys.entity_id(key), keys.split_version(key)[1]
+        before = self._before(entity, written)
         if before is None:
-            return ()
-        return _checked(entity, *before, None), _checked(entity, written, record, before)
+            return []
+        return [_checked(entity, *before, None), _checked(entity, written, b"", before)]
 
     def _changes(self, begin: bytes, end: bytes) -> Iterator[Found]:
         for key, _ in self._engine.scan(DATA, begin, end):
@@ -161,7 +213,7 @@ class BackupScanner:
                 raise BackupDamaged(f"a version of {entity.hex()} is missing")
             # An entity created and deleted by one transaction was never visible.
             rows = (_checked(entity, written, record, before),) if record or before else ()
-            yield key[_GROUP_BYTES:] + b"\0", rows, ()
+            yield Found(key[_GROUP_BYTES:] + b"\0", rows)
 
     def _before(self, entity: EntityId, written: Timestamp) -> tuple[Timestamp, bytes] | None:
         """Return the version that was live just before ``written``."""
@@ -190,10 +242,29 @@ class BackupScanner:
                     # Each operation renews the batch's record, so that may be later than the end.
                     batch = name[:NONCE_BYTES]
                     found.append(self._key(batch, IdempotencyRecord(entry.fingerprint, [], upto)))
-            yield key[_GROUP_BYTES:] + b"\0", (), found
+            yield Found(key[_GROUP_BYTES:] + b"\0", (), found)
 
     def _key(self, name: bytes, entry: IdempotencyRecord) -> RequestKey:
         return RequestKey(self._partition, name, encode_idempotency_record(entry))
+
+
+def _only(run: Run, *, live: bool) -> Run:
+    """Select the live records of a run, or its tombstones."""
+    mask = [bool(record) is live for record in run.records]
+    return run._replace(keys=[*compress(run.keys, mask)], records=[*compress(run.records, mask)])
+
+
+def _live_rows(stored: list[bytes], records: list[bytes]) -> list[Row]:
+    """Like :func:`_checked` for each record, but a block is joined and hashed only once."""
+    rows = []
+    for (entity, inverted), record in zip(map(keys.unpack_entity, stored), records, strict=True):
+        written = keys.TIMESTAMP_MAX - inverted
+        if first := first_version(entity, record):
+            digest, block = first
+            rows.append(Row(digest, digest, written, written, block))
+        else:
+            rows.append(_checked(entity, written, record, None))
+    return rows
 
 
 def _checked(

@@ -26,12 +26,19 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.pacer import SHARE
 from cluster_core.common.scheduling.scheduler import SLICE_S, give_way
 from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
+from cluster_core.common.versioning.versions import DEFERRED_DELETIONS
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.record_pages import RecordKind, RecordPageBuilder
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import added, sum_of
-from cluster_core.jobs.archive.segments import Segment, SegmentBuilder, encode_page
+from cluster_core.jobs.archive.segments import (
+    Segment,
+    SegmentBuilder,
+    archive_of,
+    compressed,
+    root_of,
+)
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.jobs import Share
 from cluster_core.jobs.backup.pins import collected
@@ -57,7 +64,7 @@ CLOSED_WITHIN_S: Final = 3.0
 """After this wait the request fails, so that the caller can try another replica."""
 
 LOOKED_MAX: Final = 50_000
-"""The most pairs scanned for one segment, however few of them match."""
+"""A segment ends after this many pairs were read, however few of them match."""
 
 AT_ONCE: Final = 8
 """The most segments that a server holds in memory for one target."""
@@ -224,7 +231,11 @@ class SegmentReader:
         async with self._slice(step):
             total = _sum_of(page)
         async with self._slice(step):
-            name, packed = encode_page(page)
+            root = root_of(page)
+        async with self._slice(step):
+            name, unpacked = archive_of(page, root)
+        async with self._slice(step):
+            packed = compressed(unpacked)
         if step.wanted == "send":
             return SegmentResult(
                 total, position, name if page else None, len(page.rows), len(packed), packed
@@ -253,7 +264,13 @@ class SegmentReader:
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
         scanning = BackupScanner(
-            self._engine, self._partitions_of(step), step.partition, step.span, recent_ms
+            self._engine,
+            self._partitions_of(step),
+            step.partition,
+            step.span,
+            recent_ms,
+            room=draft.room,
+            defers_deletions=self._router.cluster_version() >= DEFERRED_DELETIONS,
         )
         found = (
             scanning.rows(step.position, step.until)
@@ -261,7 +278,7 @@ class SegmentReader:
             else (scanning.by_time if step.by_time else scanning.everything)(step.position)
         )
         try:
-            return await self._fill(draft, found, step, replica)
+            return await self._fill(draft, found, step, replica) or scanning.next_pass
         finally:
             _require_kept(replica, step.span)  # also explains an error about a missing version
 
@@ -313,13 +330,10 @@ class SegmentReader:
         while True:
             async with self._slice(step) as is_over:
                 _require_intact(replica)
-                for position, rows, requests in found:
-                    for row in rows:
-                        draft.add(row)
-                    for request in requests:
-                        draft.add_key(request)
-                    looked += 1
-                    if draft.is_full or looked == LOOKED_MAX:
+                for position, rows, requests, pairs_read in found:
+                    draft.add(rows, requests)
+                    looked += pairs_read
+                    if draft.is_full or looked >= LOOKED_MAX:
                         return position
                     if is_over():
                         break

@@ -96,13 +96,10 @@ class Changes:
             return None  # timestamps ascend along a log
         relative = partitions.groups.index(replica.group)
         scanning = BackupScanner(self._engine, partitions, relative, span, 0)
-        for position, rows, requests in scanning.by_time(cursor):
-            for row in rows:
-                draft.add(row)
-            for request in requests:
-                draft.add_key(request)
+        for found in scanning.by_time(cursor):
+            draft.add(found.rows, found.requests)
             if draft.is_full:
-                return position
+                return found.position
             self._looked += 1
             if not self._looked % LOOKED_PER_TURN:
                 await give_way()

@@ -204,7 +204,7 @@ def test_a_block_that_the_database_would_not_write_is_refused(block: bytes) -> N
 def test_a_segment_builder_fills_well_below_the_page_size_limit() -> None:
     draft, large = SegmentBuilder(), vertex("a" * (1 << 20), 1)
     while not draft.is_full:
-        draft.add(large)
+        draft.add([large])
     assert len(decode_page(encode_page(draft.page)[1])) == 4
 
 
