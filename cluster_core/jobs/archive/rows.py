@@ -49,6 +49,7 @@ from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation, check_size
 
 __all__ = [
+    "PLAIN_BYTES_MAX",
     "ChecksumKind",
     "Content",
     "Ends",
@@ -189,7 +190,7 @@ def require_dag_cbor(row: Row) -> None:
         raise BackupDamaged(why) from None
 
 
-_PLAIN_BYTES_MAX: Final = 1 << 10
+PLAIN_BYTES_MAX: Final = 1 << 10
 
 
 def _plain(block: bytes) -> Content | None:
@@ -199,7 +200,7 @@ def _plain(block: bytes) -> Content | None:
     None means that the caller must use the slow path.
     """
     try:
-        found = decode_dag_cbor(block) if len(block) <= _PLAIN_BYTES_MAX else {}
+        found = decode_dag_cbor(block) if len(block) <= PLAIN_BYTES_MAX else {}
         properties, nonce = found["properties"], found["nonce"]
         if not are_simple(properties):
             return None

@@ -211,10 +211,8 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
         moment = None if as_of is None else parse_timestamp(as_of, where="as-of")
         chain = await repository.chain(cluster, moment, database=_chosen())
         with metered() as meter:
-            meter.begin("verifying", float(sum(one.rows for one in chain.backups)))
-            found = await verify(
-                repository, chain, lambda rows: meter.advance(meter.rows + rows, rows)
-            )
+            meter.begin("verifying", 1.0)
+            found = await verify(repository, chain, meter.advance)
         return {
             "as_of": format_timestamp(chain.as_of),
             "nodes": found.vertices,
