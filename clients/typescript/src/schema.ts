@@ -2260,6 +2260,12 @@ export interface components {
              * @description Why the backup is waiting or has failed.
              */
             detail: string | null;
+            /**
+             * Progress
+             * Format: double
+             * @description The estimated fraction that is copied, from 0 to 1.
+             */
+            progress: number;
         };
         /**
          * BackupJob

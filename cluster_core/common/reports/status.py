@@ -217,6 +217,8 @@ class BackupStatus(msgspec.Struct, kw_only=True):
     bytes: int
     detail: str | None
     """Why the backup is waiting or has failed."""
+    progress: float = 0.0
+    """The estimated fraction that is copied, from 0 to 1."""
 
 
 class BackupJobStatus(msgspec.Struct, kw_only=True):

@@ -310,6 +310,7 @@ def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
         rows=backup.rows,
         bytes=backup.size,
         detail=backup.detail,
+        progress=max(backup.progress, backup.partitions_done / partition_count),
     )
 
 

@@ -32,6 +32,7 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.job_table import PartitionProgress
 from cluster_core.jobs.backup.jobs import BackupJob
+from cluster_core.jobs.backup.positions import fraction_before
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest, SegmentResult
 from cluster_core.jobs.backup.sources import Part
 from cluster_core.replication.router import Router
@@ -113,6 +114,13 @@ class BackupCopier:
             if not all(isinstance(it, KotobaError) for it in errors.exceptions):
                 raise
             raise errors.exceptions[0] from None
+
+    @property
+    def progress(self) -> float:
+        """The estimated fraction that is copied, if all partitions are of one size."""
+        pairs = zip(self.copied, self._partitions, strict=True)
+        done = sum(fraction_before(own.position, part.after, part.upto) for own, (part, _) in pairs)
+        return done / len(self.copied)
 
     async def _copy(self, numbers: Iterator[int]) -> None:
         for number in numbers:

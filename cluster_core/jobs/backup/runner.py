@@ -61,6 +61,11 @@ _T = TypeVar("_T")
 NOTE_EVERY_S: Final = 0.5
 """The interval between progress checkpoints, and so the work repeated after a crash."""
 
+NOTED_PAGES_PER_S: Final = 2_000
+"""A checkpoint lists all segments of the partitions that have advanced. Large ones are spaced out,
+so that they add at most 70 KB a second to the meta group's log.
+"""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunnerContext:
@@ -231,11 +236,12 @@ class BackupRunner:
         )
         work = asyncio.ensure_future(copying.run())
         try:
-            told = None
-            while not (await asyncio.wait([work], timeout=NOTE_EVERY_S))[0]:
+            told, pause_s = None, NOTE_EVERY_S
+            while not (await asyncio.wait([work], timeout=pause_s))[0]:
                 copied, trouble = [*copying.copied], next(iter(copying.troubles.values()), None)
                 if (copied, trouble) != (noted, told):
-                    await self._note_progress(noted, copied, trouble)
+                    pages = await self._note_progress(noted, copied, trouble, copying.progress)
+                    pause_s = max(NOTE_EVERY_S, pages / NOTED_PAGES_PER_S)
                     noted, told = copied, trouble
             work.result()
             return copying.copied
@@ -244,18 +250,26 @@ class BackupRunner:
             await asyncio.gather(work, return_exceptions=True)
 
     async def _note_progress(
-        self, noted: list[PartitionProgress], copied: list[PartitionProgress], trouble: str | None
-    ) -> None:
+        self,
+        noted: list[PartitionProgress],
+        copied: list[PartitionProgress],
+        trouble: str | None,
+        progress: float,
+    ) -> int:
+        """Write a checkpoint, and return the number of segments that it lists."""
+
         def change(job: BackupJob, now: Timestamp) -> BackupJob:
             return job.noted(
                 partitions_done=sum(one.position is None for one in copied),
                 rows=sum(one.rows for one in copied),
                 size=sum(one.size for one in copied),
                 detail=trouble,
+                progress=progress,
             )
 
         new = {partition: one for partition, one in enumerate(copied) if one != noted[partition]}
         await self._context.table.change(self._led, self._id, change, new)
+        return sum(len(partition.pages) for partition in new.values())
 
     async def _end(
         self, parts: Sequence[Part], copied: list[PartitionProgress], repository: BackupRepository

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shutil
 import time
 from collections.abc import Callable
@@ -168,3 +169,24 @@ def test_a_backup_that_fails_says_why(kotoba: Kotoba) -> None:
     code, said = kotoba("backup", "/var/backups")
     assert (code, "there is no backup: no space left" in said) == (1, True)
     assert "the last one failed: no space left" in kotoba("backups")[1]
+
+
+@respx.mock
+@pytest.mark.parametrize("server", ["current", "older"])
+def test_a_running_backup_shows_the_time_left(kotoba: Kotoba, server: str, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.importer.progress._LINE_EVERY_S", 0)
+    monkeypatch.setattr("kotoba_server.cli.commands.backup.LOOK_EVERY_S", 0)
+    running = job(state="copying", ended_at=None, partitions_done=0, progress=0.01)
+    if server == "older":
+        running["backups"][0]["partitions_done"] = 1
+        del running["backups"][0]["progress"]
+    respx.post(BACKUPS).respond(202, json=running)
+    answers = [respx.MockResponse(json={"jobs": [state]}) for state in (running, job())]
+    respx.get(BACKUPS).side_effect = answers
+    respx.get(path="/v1/databases").respond(json={"databases": []})
+    assert re.search(r"backup: 1,000 rows, .* left\n", kotoba("backup", "/var/backups")[1])
+
+
+def test_verification_shows_the_time_left(kotoba: Kotoba, target: Path, monkeypatch) -> None:
+    monkeypatch.setattr("kotoba_server.importer.progress._LINE_EVERY_S", 0)
+    assert re.search(r"verifying: 3 rows, .* left\n", kotoba("verify", target)[1])

@@ -82,7 +82,7 @@ def _online_databases(url: str) -> list[str]:
 
 
 def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Json]:
-    meter.begin("backup", float(count := backup["partition_count"]))
+    meter.begin("backup", 1.0)
     while True:
         job = next((one for one in _jobs(url, meter) if one["id"] == id), None)
         if job is None:
@@ -95,9 +95,9 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
         (backup,) = found
         if backup["ended_at"] is not None:
             return job, backup
-        if backup["partition_count"] != count:  # it is final once the databases are listed
-            meter.begin("backup", float(count := backup["partition_count"]))
-        meter.advance(float(backup["partitions_done"]), backup["rows"] - meter.rows)
+        # An older server reports only whole partitions. Waiting to start does not affect the rate.
+        done = backup.get("progress", backup["partitions_done"] / backup["partition_count"])
+        meter.advance(done, backup["rows"] - meter.rows, free=backup["state"] != "copying")
         for detail in (one["detail"] for one in job["backups"] if one["ended_at"] is None):
             if detail:
                 meter.waiting(detail)

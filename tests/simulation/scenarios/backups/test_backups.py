@@ -25,7 +25,7 @@ from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.segments import decode_page
-from cluster_core.jobs.backup import copier
+from cluster_core.jobs.backup import copier, runner
 from cluster_core.jobs.backup.job_table import JOBS_MAX
 from cluster_core.jobs.backup.pins import PINS_MAX, Pin, Pins, PinTable
 from cluster_core.storage import keys
@@ -338,4 +338,30 @@ def test_a_backup_to_a_target_that_hangs_fails(monkeypatch):
 
     monkeypatch.setattr(copier, "STEP_S", 1.0)
     monkeypatch.setattr(copier, "STEP_S_MAX", 2.0)
+    play(0, scenario, config=FORGETS_SOON)
+
+
+@pytest.mark.slow
+@pytest.mark.full
+def test_progress_is_noted_within_partitions_and_less_often_with_many_pages(monkeypatch) -> None:
+    async def noted(archive: Archive) -> list[float]:
+        job, fractions = await archive.ask(), set()
+        while job.backups[0].ended_at is None:
+            await asyncio.sleep(0.2)
+            (job,) = await archive.world.nodes[0].ask(lambda cluster: cluster.backup_jobs())
+            fractions.add(job.backups[0].progress)
+        await archive.world.nodes[0].ask(lambda cluster: cluster.stop_backup_job(job.id))
+        return sorted(fractions)
+
+    async def scenario(world: World) -> None:
+        archive = await Archive(world).open()
+        for _ in range(30):
+            await execute(world.nodes[0], CreateNode((), {}))
+        archive.target.delay_s = 0.6
+        often = await noted(archive)
+        assert (often[0], often[-1]) == (0, 1)
+        assert set(often) - {0, 0.5, 1}, "only whole partitions count"
+        monkeypatch.setattr(runner, "NOTED_PAGES_PER_S", 0.1)
+        assert len(await noted(archive)) < len(often)
+
     play(0, scenario, config=FORGETS_SOON)
