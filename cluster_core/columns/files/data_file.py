@@ -167,6 +167,18 @@ class DataFile:
             for extent, content in zip(some, contents, strict=True):
                 yield self._verified(extent, content)
 
+    async def consume(self, extents: Sequence[Extent]) -> AsyncGenerator[bytes, None]:
+        """Like :meth:`read` for the last time, which frees the disk space of the extents."""
+        for transfer in _transfers(extents):
+            contents = [content async for content in self.read(transfer)]
+            await self._folder.writing(partial(self._discard, transfer))
+            for content in contents:
+                yield content
+
+    def _discard(self, extents: list[Extent]) -> None:
+        for offset, size, _ in extents:
+            self._file.discard(offset, size)
+
     def read_now(self, extent: Extent) -> bytes:
         """Return the content of an extent, although the event loop may have to wait for it."""
         return self._verified(extent, self._contents([extent])[0])

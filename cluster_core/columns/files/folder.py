@@ -8,6 +8,7 @@ off the event loop. Each database other than the default has a subfolder, and sh
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import os
 import re
 import weakref
@@ -34,6 +35,9 @@ _OWN_NAME: Final = re.compile(r"manifest(\.new)?|scratch|[0-9]+\.data")
 _READERS: Final = 4
 _UNSYNCED_BYTES_MAX: Final = 32 << 20
 """More dirty pages would delay the syncs of the Raft log, which is on the same disk."""
+_PUNCH_HOLE: Final = 0x03
+"""``FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE`` of Linux, for which ``os`` has no function."""
+_FALLOCATE: Final = getattr(ctypes.CDLL(None), "fallocate64", None)
 
 
 class File(Protocol):
@@ -43,6 +47,9 @@ class File(Protocol):
         """Return fewer bytes if the file ends early."""
 
     def write(self, offset: int, data: bytes) -> None: ...
+
+    def discard(self, offset: int, size: int) -> None:
+        """Free the disk space of a range that is never read again, if the system can."""
 
     def sync(self) -> None: ...
 
@@ -113,6 +120,10 @@ class _DiskFile:
         self._unsynced_bytes += done
         if self._unsynced_bytes > _UNSYNCED_BYTES_MAX:
             self.sync()
+
+    def discard(self, offset: int, size: int) -> None:
+        if _FALLOCATE is not None:
+            _FALLOCATE(self._descriptor, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(size))
 
     def sync(self) -> None:
         if self._unsynced_bytes:
@@ -215,6 +226,9 @@ class MemoryFile:
     def write(self, offset: int, data: bytes) -> None:
         self.content += bytes(max(offset - len(self.content), 0))
         self.content[offset : offset + len(data)] = data
+
+    def discard(self, offset: int, size: int) -> None:
+        self.write(offset, bytes(size))
 
     def sync(self) -> None:
         """Memory has no cache to flush."""

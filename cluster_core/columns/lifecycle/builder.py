@@ -4,8 +4,9 @@ Vertices are sorted by kind and written first, which gives them their numbers. E
 scratch file until then, and are sorted by kind and by the numbers of their ends. Besides the
 sorter's buffers, only the directory of the vertices is in memory.
 
-A build needs 64 MiB of memory plus ``_VERTEX_BYTES`` for each vertex, and up to three times the
-size of the base on disk.
+A build needs ``sorting_bytes`` of memory plus ``_VERTEX_BYTES`` for each vertex. The scratch file
+shrinks as the data file grows, so together they take little more than the base. On a file system
+that cannot punch holes, they take three times as much.
 """
 
 from __future__ import annotations
@@ -34,9 +35,8 @@ from cluster_core.columns.primitives.arrays import (
     take_bytes,
 )
 from cluster_core.columns.shard import Shard
-from cluster_core.columns.tables import external_sort
 from cluster_core.columns.tables.adjacency import pair_keys
-from cluster_core.columns.tables.external_sort import Rows, Sorter, Spool
+from cluster_core.columns.tables.external_sort import Rows, Sorter, Spool, sorting_bytes
 from cluster_core.columns.tables.table import EDGE_TOPOLOGY, HEADS, VERTEX_TOPOLOGY, Kinds
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, Timestamp
@@ -64,8 +64,6 @@ _BATCH_BYTES: Final = 16 << 20
 _BATCH_ROWS_MIN: Final = 1_000
 _VERTEX_BYTES: Final = 56
 """The memory for a vertex at the peak: its id and kind, and its entries in two directories."""
-_SORT_COPIES: Final = 4
-"""Sorting takes so many times the size of the rows."""
 
 _SOURCE, _TARGET, _EDGE_LABELS = list(accumulate(EDGE_RECORD_HEAD))[1:4]
 _VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD[:-1])
@@ -219,7 +217,7 @@ class Builder:
         self._rest = rest
         self._output = Appender(file)
         self._scratch = Appender(scratch)
-        self._vertices = Sorter(self._scratch)
+        self._vertices = Sorter(self._scratch, rest)
         self._edges = Spool(self._scratch)
         self._vertex_count = self._edge_count = 0
 
@@ -279,8 +277,7 @@ class Builder:
                 f"the column cache cannot number more than {ROWS_MAX:,} nodes and relationships"
             )
         self.size_bytes += rows.size_bytes
-        buffered = _SORT_COPIES * min(self.size_bytes, external_sort.RUN_BYTES)
-        self._reserve(buffered + _VERTEX_BYTES * self._vertex_count)
+        self._reserve(sorting_bytes(self.size_bytes) + _VERTEX_BYTES * self._vertex_count)
 
     # Output.
 
@@ -323,7 +320,7 @@ class Builder:
 
     async def _numbered_edges(self, numbers: _Numbers) -> Sorter:
         """An edge whose end is missing is left out, as in :meth:`Generation.change_edge`."""
-        sorter, hubs = Sorter(self._scratch), np.fromiter(self.hubs, np.uint64)
+        sorter, hubs = Sorter(self._scratch, self._rest), np.fromiter(self.hubs, np.uint64)
         deleted = hubs[numbers.of(hubs) == 0]
         async with aclosing(self._edges.parts()) as parts:
             async for rows in parts:

@@ -3,7 +3,7 @@
 Rows are sorted in *runs* that fit ``RUN_BYTES``, and each run is written to a scratch file in
 blocks. The merge reads the blocks of all runs in the order of their first keys. Every row below the
 first key of the next block has then been read, so at most one block of each run waits in memory.
-Rows that fit one run never reach the file.
+Rows that fit one run never reach the file, and a block leaves the disk once it has been read.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.files.data_file import Appender, Extent
-from cluster_core.columns.primitives.arrays import Array, compute, cuts, take_bytes
+from cluster_core.columns.primitives.arrays import Array, Spend, compute, cuts, take_bytes
 from cluster_core.columns.tables.adjacency import pair_keys
 
-__all__ = ["RUN_BYTES", "Rows", "Sorter", "Spool"]
+__all__ = ["Rows", "Sorter", "Spool", "sorting_bytes"]
 
 RUN_BYTES: Final = 16 << 20
 BLOCK_BYTES: Final = 128 << 10
@@ -28,6 +28,14 @@ _FIELDS: Final = np.dtype(
     [("id", "u8"), ("major", "u8"), ("minor", "u8"), ("kind", "i4"), ("length", "i4")]
 )
 _COUNT_BYTES: Final = 8
+_SORT_COPIES: Final = 4
+"""Sorting takes so many times the size of the rows."""
+
+
+def sorting_bytes(size_bytes: int) -> int:
+    """Return the memory for sorting rows of this size: a run, or two blocks of each run."""
+    merged = 2 * BLOCK_BYTES * (size_bytes // RUN_BYTES)
+    return _SORT_COPIES * max(min(size_bytes, RUN_BYTES), merged)
 
 
 class Rows(NamedTuple):
@@ -96,10 +104,12 @@ class Spool:
 
 
 class Sorter:
-    def __init__(self, scratch: Appender) -> None:
+    def __init__(self, scratch: Appender, rest: Spend) -> None:
+        self._rest = rest
         self._scratch = scratch
         self._blocks: list[tuple[int, Extent]] = []
         """The first key of each block."""
+        self._runs = 0
         self._pending: list[Rows] = []
         self._pending_bytes = 0
 
@@ -110,6 +120,7 @@ class Sorter:
             await self._write_run()
 
     async def _write_run(self) -> None:
+        self._runs += 1
         for block in await self._sorted_pending():
             self._blocks.append((int(block.keys()[0]), await _write(self._scratch, block)))
 
@@ -122,7 +133,8 @@ class Sorter:
         if self._blocks:
             await self._write_run()
         self._blocks.sort()
-        step = max(RUN_BYTES // BLOCK_BYTES, 1)
+        # Each step sorts the waiting blocks again, so fewer new ones would take quadratic time.
+        step = max(RUN_BYTES // BLOCK_BYTES, self._runs, 1)
         for begin in range(0, len(self._blocks) or 1, step):
             extents = [extent for _, extent in self._blocks[begin : begin + step]]
             self._pending += [rows async for rows in _read(self._scratch, extents)]
@@ -130,6 +142,7 @@ class Sorter:
             for block in await self._sorted_pending():
                 if following and block.keys()[-1] >= following[0][0]:
                     self._pending.append(block)
+                    await self._rest(len(block.fields))
                 else:
                     yield block
 
@@ -157,7 +170,7 @@ async def _write(scratch: Appender, rows: Rows) -> Extent:
 async def _read(scratch: Appender, extents: list[Extent]) -> AsyncGenerator[Rows, None]:
     if extents:
         await scratch.flush()
-    async with aclosing(scratch.file.read(extents)) as contents:
+    async with aclosing(scratch.file.consume(extents)) as contents:
         async for content in contents:
             count = int.from_bytes(content[:_COUNT_BYTES])
             fields = np.frombuffer(content, _FIELDS, count, _COUNT_BYTES).copy()
