@@ -33,8 +33,10 @@ __all__ = ["CHAIN_MIN", "FEW_VERTICES", "SIDES", "Hops", "Traversal", "edge_numb
 
 S = TypeVar("S")
 
-_DERIVING_BYTES: Final = 32
+_DERIVING_BYTES: Final = 20
 """The memory for an edge while its adjacency is sorted."""
+_PAIRING_BYTES: Final = 32
+"""The same for a pair index, with its filters."""
 FEW_VERTICES: Final = 4
 _FEW_EDGES: Final = 16
 """Up to so many vertices and edges, a Python loop costs less than the calls of numpy."""
@@ -372,13 +374,14 @@ def _adjacency(view: GraphView, kind: int | None, outward: bool) -> Awaitable[Ad
 
     first = view.edges.base_range(kind)[0]
     key = "lists", kind, outward
-    return view.hold(key, partial(_derived, view.snapshot.generation, key, Adjacency, arrays))
+    generation = view.snapshot.generation
+    return view.hold(key, partial(_derived, generation, key, Adjacency, arrays, _DERIVING_BYTES))
 
 
 def _pair_index(view: GraphView, kind: int | None) -> Awaitable[PairIndex]:
-    key = "pairs", kind
+    generation, key = view.snapshot.generation, ("pairs", kind)
     return view.hold(
-        key, partial(_derived, view.snapshot.generation, key, PairIndex, PairIndex.arrays)
+        key, partial(_derived, generation, key, PairIndex, PairIndex.arrays, _PAIRING_BYTES)
     )
 
 
@@ -387,6 +390,7 @@ async def _derived(
     key: tuple[Any, ...],
     structure: Callable[[list[Array]], S],
     arrays: Callable[[Array, Array], list[Array]],
+    edge_bytes: int,
 ) -> S:
     """Return a structure that is made from the ends of the base edges of the kind ``key[1]``."""
     begin, end = generation.edges.base_range(key[1])
@@ -394,7 +398,7 @@ async def _derived(
     async def make() -> list[Array]:
         pages = generation.edges.topology
         with closing(await pages.pin(pages.chunks_between(begin, end))):
-            generation.file.budget.make_room(_DERIVING_BYTES * (end - begin))
+            generation.file.budget.make_room(edge_bytes * (end - begin))
             ends = generation.source.between(begin, end), generation.target.between(begin, end)
             return await compute(end - begin, partial(arrays, *ends))
 

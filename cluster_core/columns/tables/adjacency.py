@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import numpy as np
@@ -18,6 +18,9 @@ thousands of small types would each take memory for all vertices.
 
 _FILTERED_MIN: Final = 1_000
 """From this many lookups on, a filter first rejects most of those that would find nothing."""
+
+_PART_EDGES: Final = 1 << 16
+"""Temporary arrays are made for so many edges at a time."""
 
 _FILTER_BITS_MAX: Final = 28
 _WINDOW: Final = 1 << 15
@@ -43,16 +46,19 @@ class Adjacency:
         if is_sorted:
             fars = fars.copy()
         else:
-            order = pair_keys(nears, fars).argsort()
-            nears, fars, edges = nears.take(order), fars.take(order), order.astype(np.int32)
+            nears, fars, edges = _sorted_by_ends(nears, fars)
             edges += first_edge
         low = int(nears[0]) - 1 if len(nears) else 0
         bounds = np.array([low, first_edge])
         if not len(nears) or nears[-1] - low > _DENSE_SHARE * len(nears):
             return [bounds, edges, fars, EMPTY, nears.astype(np.int64)]
         # The first and the last list are empty, and stand for all vertices out of range.
-        counts = np.bincount(nears - low, minlength=int(nears[-1]) - low + 2)
-        return [bounds, edges, fars, np.concatenate([[0], counts.cumsum()]).astype(np.int32), EMPTY]
+        offsets = np.zeros(int(nears[-1]) - low + 3, np.int32)
+        for part in _parts(len(nears)):
+            first = int(nears[part.start])
+            degrees = np.bincount(nears[part] - first)
+            offsets[first - low + 1 :][: len(degrees)] += degrees
+        return [bounds, edges, fars, offsets.cumsum(dtype=np.int32, out=offsets), EMPTY]
 
     def of_edges(self, mask: Array) -> Adjacency:
         """Return the lists of some edges, given a flag for each from the first on."""
@@ -103,8 +109,11 @@ class PairIndex:
         size = 1 << min(len(sources).bit_length() + 3, _FILTER_BITS_MAX)
         filters = np.zeros(size, np.bool_), np.zeros(size, np.bool_)
         for bits, ends in zip(filters, ((sources, targets), (targets, sources)), strict=True):
-            bits[_filter_places(ends[0].astype(np.int64), ends[1], size)] = True
-        return [np.sort(pair_keys(sources, targets)), *filters]
+            for part in _parts(len(sources)):
+                bits[_filter_places(ends[0][part].astype(np.int64), ends[1][part], size)] = True
+        keys = pair_keys(sources, targets)
+        keys.sort()
+        return [keys, *filters]
 
     def ranges(self, sources: Array, targets: Array) -> tuple[Array, Array, Array]:
         """Return the indexes of some pairs, with their first places and numbers of edges.
@@ -123,6 +132,32 @@ class PairIndex:
         is_found = known.take(known.searchsorted(keys), mode="clip") == keys
         keys = keys[is_found]
         return likely[is_found], *self._pairs.ranges(keys, keys)
+
+
+def _parts(count: int) -> Iterator[slice]:
+    return (slice(begin, min(begin + _PART_EDGES, count)) for begin in range(0, count, _PART_EDGES))
+
+
+def _sorted_by_ends(nears: Array, fars: Array) -> tuple[Array, Array, Array]:
+    """Return both ends and the index of each edge, in the order of the near and the far end.
+
+    Sorting keys that contain the index is several times as fast as an ``argsort`` of all edges, and
+    is done in place. It leaves the far ends of a single type in order already.
+    """
+    keys = pair_keys(nears, np.arange(len(nears), dtype=np.int32))
+    keys.sort()
+    indexes = keys.astype(np.int32)
+    keys >>= 32
+    nears = keys.astype(np.int32)
+    del keys
+    fars, end = fars[indexes], 0  # ``take`` would copy the indexes to 64 bits
+    for part in _parts(len(nears)):
+        lists = slice(end, end := int(nears.searchsorted(nears[part.stop - 1], "right")))
+        pairs = pair_keys(nears[lists], fars[lists])
+        if (pairs[1:] < pairs[:-1]).any():
+            order = pairs.argsort()
+            fars[lists], indexes[lists] = fars[lists].take(order), indexes[lists].take(order)
+    return nears, fars, indexes
 
 
 def _repeats(numbers: Array) -> int:
