@@ -87,6 +87,10 @@ _STRING_BYTES: Final = 100
 _OBJECT_BYTES: Final = 200
 DICTIONARY_SHARE: Final = 4
 """The strings and objects of a column may take the budget divided by this."""
+DICTIONARY_BYTES_MAX: Final = 512 << 20
+"""And at most this: the event loop stops while a dictionary is resized or freed, and the first
+statement after a restart loads all of it.
+"""
 _FOREIGN_SHARE: Final = 4
 """A column keeps foreign texts and lists until its unsaved rows take the budget divided by this."""
 OVERSHOOT_BYTES: Final = 4 << 20
@@ -189,7 +193,8 @@ class PropertyColumn:
         texts = (tags == STRING).nonzero()[0]
         lengths = np.fromiter(map(len, filter(str.__instancecheck__, values)), np.int64)  # type: ignore[arg-type]
         tags[texts[lengths > STRING_CHARACTERS_MAX]] = UNCACHED
-        if self._dictionary_bytes * DICTIONARY_SHARE > self._file.budget.bytes_max:
+        share_bytes = self._file.budget.bytes_max // DICTIONARY_SHARE
+        if self._dictionary_bytes > min(share_bytes, DICTIONARY_BYTES_MAX):
             self.is_closed = True
         if self.is_closed:
             tags[tags == OBJECT] = UNCACHED
