@@ -287,6 +287,11 @@ class Generation:
         """The memory that the tail and the resident rows leave, as of the last :meth:`shrink`."""
         return self._bytes_max - self.fixed_bytes - sum(map(_SIZE, self._pages))
 
+    @property
+    def fits_memory(self) -> bool:
+        """True if the base takes at most half of the memory, as of the last :meth:`shrink`."""
+        return 2 * self.saved.base.size_bytes <= self._bytes_max
+
     def shrink(self, size_bytes: int) -> int:
         """Evict until the generation fits ``size_bytes``, as far as possible. Return its size."""
         self._bytes_max = size_bytes
@@ -528,8 +533,8 @@ class Generation:
         return self.derived_now(key, make)
 
     async def preload(self) -> None:
-        """Read the whole base once, if it takes at most half of the memory. Raises CacheFailed."""
-        if not self._is_preloaded and 2 * self.saved.base.size_bytes <= self._bytes_max:
+        """Read the whole base once, if it :attr:`fits_memory`. Raises CacheFailed."""
+        if not self._is_preloaded and self.fits_memory:
             self._is_preloaded = True
             for pages in reversed(self._pages):
                 (await pages.pin(np.array(list(pages.extents), np.int64))).close()

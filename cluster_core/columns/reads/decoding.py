@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from contextlib import aclosing
 from typing import Final
@@ -25,6 +26,9 @@ RUN_WORK: Final = 4 * SLICE_WORK
 _SCANNED_NAMES_MAX: Final = 16
 """A payload scan compares each key with every name."""
 _SCANNED_ROWS_PER_WORK: Final = 4
+SCATTERED_BLOCKS_MIN: Final = 64
+SCATTERED_PASSES: Final = 8
+"""Decoding all rows of a block costs about as much as reading it from the file so many times."""
 
 
 async def decoded_runs(
@@ -55,6 +59,25 @@ class ColumnFiller:
         self._spend = spend
         self._inspected: Array = np.zeros(table.capacity, np.bool_)
         """A mask of the rows that it has decoded. They lack the names that are still undecoded."""
+        self._blocks_touched = Counter[tuple[int, str]]()
+
+    def scattered_kind(self, rows: Array, name: str) -> int | None:
+        """Count the blocks of ascending local rows. Return a kind that is cheaper to decode whole.
+
+        A join reaches its rows at random, so each batch reads most blocks of their kind again. Once
+        that has cost as much as one pass over the kind, the pass is due (the ski rental strategy).
+        """
+        table = self._table
+        if len(rows) < SCATTERED_BLOCKS_MIN:
+            return None
+        if (blocks := table.blocks_touched(rows)) < SCATTERED_BLOCKS_MIN:
+            return None
+        kind = table.kind.item(int(rows[len(rows) // 2]))
+        self._blocks_touched[kind, name] += blocks
+        if self._blocks_touched[kind, name] < SCATTERED_PASSES * table.blocks_of_kind(kind):
+            return None
+        del self._blocks_touched[kind, name]
+        return kind
 
     async def fill(self, rows: Array, names: Collection[str]) -> dict[str, None]:
         """Decode ``names``, and the statement's other properties that occur. Return all of them."""

@@ -379,7 +379,11 @@ class GraphView:
             missing = distinct(rows[tags == UNDECODED])
             await self._decode(table, missing, name)
             wanted = WantedColumn(table, table.kind.item(int(missing[0])), name, self._names)
-            self.generation.count_decoded(wanted, table.local(missing))
+            self.generation.count_decoded(wanted, local := table.local(missing))
+            if not self.generation.fits_memory and (
+                kind := self._fillers[table].scattered_kind(local, name)
+            ):
+                await self.decode_kind(table, kind, name)
             if len(foreign := table.foreign(missing)):
                 self.generation.count_gathered(table, foreign, name, column)
             await column.pages.fetch(rows)

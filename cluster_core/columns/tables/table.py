@@ -367,6 +367,14 @@ class Table:
     def extents(self, blocks: list[int] | slice) -> list[Extent]:
         return list(starmap(Extent, self._block_extents[blocks].tolist()))
 
+    def blocks_touched(self, rows: Array) -> int:
+        """Return the number of blocks that hold ascending rows. The tail counts as one."""
+        return 1 + int(np.count_nonzero(np.diff(self._blocks_of(rows))))
+
+    def blocks_of_kind(self, kind: int) -> int:
+        first, end = self._block_rows.searchsorted(self.base_range(kind)).tolist()
+        return 1 + int(end - first)
+
     def _blocks_of(self, rows: Array) -> Array:
         """Return the block of each row, or -1 for row 0 and for the tail."""
         return np.where(rows < self.base_end, self._block_rows.searchsorted(rows, "right") - 1, -1)
