@@ -206,6 +206,7 @@ async def _cached_nodes(builder: SubgraphBuilder, view: GraphView) -> Array:
 
     by_id, indexes = await compute(len(is_selected), numbered)
     builder.subgraph.node_words, builder.subgraph.numbers = by_id
+    call.keep(by_id.size_bytes - NODE_BYTES * len(by_id.keys))
     return indexes
 
 
