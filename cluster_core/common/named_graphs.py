@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
+from mmap import mmap
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -36,7 +37,7 @@ class Part:
     """A part on this server. Its memory is counted for as long as anything refers to it."""
 
     id: bytes
-    data: bytearray
+    data: bytearray | mmap
     reservation: Reservation
     revision: int = 0
     """A catalog of this or a later revision lists the part, unless it is garbage."""

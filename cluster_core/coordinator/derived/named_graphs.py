@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from hashlib import sha256
+from mmap import MAP_PRIVATE, mmap
 from typing import Annotated, Final
 
 import msgspec
@@ -217,7 +218,7 @@ class NamedGraphs:
         for at, size in enumerate(sizes):
             (reservation := self._memory.reserve("named_graphs")).record(size)
             name = ids[at] if ids else self._random.randbytes(_ID_BYTES)
-            parts.append(Part(name, bytearray(size), reservation))
+            parts.append(Part(name, _zeroed(size), reservation))
         return parts
 
     def _require_room(self, size_bytes: int) -> None:
@@ -316,6 +317,11 @@ class NamedGraphs:
         else:
             self._learn(_decoded(self._meta.state(_STATE)))
             self._sweep_later()
+
+
+def _zeroed(size: int) -> bytearray | mmap:
+    """A large part is mapped, since filling it with zeros would stop the event loop."""
+    return bytearray(size) if size <= CHUNK_BYTES else mmap(-1, size, MAP_PRIVATE)
 
 
 def _part_ids(entries: Collection[GraphEntry]) -> set[bytes]:

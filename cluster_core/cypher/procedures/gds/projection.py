@@ -48,6 +48,7 @@ _REDUCTIONS: Final = {
 AGGREGATIONS: Final = ("DEFAULT", "NONE", *_REDUCTIONS)
 _NAMES_MAX: Final = 200
 ANY_FORM: Final = Kind.STRING | Kind.LIST | Kind.MAP
+_NUMBERED_NODE_BYTES: Final = 36
 _AGGREGATED_EDGE_BYTES: Final = 64
 
 
@@ -135,11 +136,8 @@ async def project(
     for at in (words < 1 << 8 * (ID_BYTES - 1)).nonzero()[0].tolist():  # ids that may be temporary
         words[at] = int.from_bytes(name_of(call, *everything.nodes(call, [at])))
         await call.spend(20)
-    ids = integer_id_of_words(words, words).astype(np.int64)
-    order = await compute(len(ids), lambda: ids.argsort(kind="stable"))
-    numbers = np.empty(len(ids), np.int32)
-    numbers[order] = np.arange(len(ids))
-    graph = Graph(ids.take(order), words.take(order), {}, {}, {})
+    call.keep(_NUMBERED_NODE_BYTES * len(words))
+    graph, numbers = await compute(len(words), partial(_numbered, words))
     values = PropertyValues(call)
     for name, details in nodes.items():
         own = selected_names([details["label"]])
@@ -148,9 +146,8 @@ async def project(
             if own == labels
             else await load_subgraph(call, Selection(own, (), None, None))
         )
-        call.keep(len(ids))
-        members = np.zeros(len(ids), np.bool_)
-        members[numbers.take(everything.node_words.searchsorted(part.node_words))] = True
+        call.keep(len(words))
+        members = await compute(len(words), partial(_members, everything, part, numbers))
         graph.labels[name] = Label(members, tuple(details["properties"]))
         if details["properties"]:
             await _read_properties(call, everything, own, details["properties"], values)
@@ -159,6 +156,22 @@ async def project(
     for name, details in types.items():
         graph.types[name] = await _relationships(call, labels, details, numbers, is_strict)
     return graph
+
+
+def _numbered(words: Array) -> tuple[Graph[Array], Array]:
+    """Return a graph of these nodes, in the order of their integer ids, and the number of each."""
+    ids = integer_id_of_words(words, words).astype(np.int64)
+    order = ids.argsort(kind="stable")
+    numbers = np.empty(len(ids), np.int32)
+    numbers[order] = np.arange(len(ids), dtype=np.int32)
+    return Graph(ids.take(order), words.take(order), {}, {}, {}), numbers
+
+
+def _members(everything: Subgraph, part: Subgraph, numbers: Array) -> Array:
+    members = np.full(len(numbers), part is everything)
+    if part is not everything:
+        members[numbers.take(everything.node_words.searchsorted(part.node_words))] = True
+    return members
 
 
 async def _read_properties(
@@ -202,23 +215,25 @@ async def _relationships(
     for name, settings in properties.items():
         weight = None if settings["property"] == "*" else settings["property"]
         sources, targets, values = await _edges(call, selection._replace(weight=weight))
-        is_missing = np.isnan(values)
-        if settings["defaultValue"] is None and len(values) and is_missing.all():
-            raise _absent(settings, "relationship")
-        columns[name] = (
-            values
-            if settings["defaultValue"] is None
-            else np.where(is_missing, settings["defaultValue"], values)
-        )
+        columns[name] = await compute(len(values), partial(_with_default, values, settings))
     if not properties:
         sources, targets, _ = await _edges(call, selection)
     if is_strict and len(sources) < await call.store.count(Search("edges", types or ())):
         raise argument_error(f"a `{details['type']}` relationship has an end that is not projected")
-    ends = numbers.take(sources), numbers.take(targets)
+    ends = await compute(len(sources), lambda: (numbers[sources], numbers[targets]))
     sources, targets = ends[::-1] if details["orientation"] == "REVERSE" else ends
     edges = Relationships(sources, targets, columns, details["orientation"] == "UNDIRECTED")
     by_property = {name: settings["aggregation"] for name, settings in properties.items()}
     return await aggregated(call, edges, details["aggregation"], by_property)
+
+
+def _with_default(values: Array, settings: Mapping[str, Datum]) -> Array:
+    is_missing = np.isnan(values)
+    if settings["defaultValue"] is not None:
+        return np.where(is_missing, settings["defaultValue"], values)
+    if len(values) and is_missing.all():
+        raise _absent(settings, "relationship")
+    return values
 
 
 async def _edges(call: Invocation, selection: Selection) -> tuple[Array, Array, Array]:
@@ -230,7 +245,7 @@ async def _edges(call: Invocation, selection: Selection) -> tuple[Array, Array, 
     if not selection.with_relationships:
         return sources, targets, values
     order = await compute(edges.edges, lambda: np.lexsort([subgraph.relationship_words, sources]))
-    return sources.take(order), targets.take(order), values.take(order)
+    return await compute(edges.edges, lambda: (sources[order], targets[order], values[order]))
 
 
 async def aggregated(
