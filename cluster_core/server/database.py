@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Literal, Protocol
+from zlib import crc32
 
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
@@ -60,6 +61,7 @@ from cluster_core.coordinator.write.merges import Merges
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import NotFound
 from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.standby.partitions import StandbyPartitions
@@ -134,6 +136,7 @@ class Shared(Protocol):
     users: Users
     database_catalog: Databases
     aliases: Aliases
+    backups: Backups
     comparison: ConsistencyChecker
     activity: ClusterActivity
     statement_reports: StatementReports
@@ -362,6 +365,7 @@ class Database:
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
         from cluster_core.columns.lifecycle.saved import SavedGenerations
+        from cluster_core.coordinator.derived.build_pin import BuildPin
         from cluster_core.coordinator.derived.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
@@ -383,7 +387,16 @@ class Database:
                 self._versions,
                 self.queries,
                 self.router,
-                History(self._history_epoch, lambda: self._server.comparison.quarantine_changes),
+                History(
+                    self._history_epoch,
+                    lambda: self._server.comparison.quarantine_changes,
+                    BuildPin(
+                        f"column-cache-{self.id}-{crc32(self._server.node_id.encode()):08x}",
+                        self.config.replication.history_retention_ms / 1000,
+                        self._versions.has_large_graph,
+                        self._server.backups.pins.put,
+                    ),
+                ),
                 SavedGenerations(
                     self._server.column_folder.for_database(self.id),
                     self._history_owner,

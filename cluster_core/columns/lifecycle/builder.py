@@ -219,7 +219,7 @@ class Builder:
         self._scratch = Appender(scratch)
         self._vertices = Sorter(self._scratch, rest)
         self._edges = Spool(self._scratch)
-        self._vertex_count = self._edge_count = 0
+        self._vertex_count = self._edge_count = self._passed_rows = 0
 
     # Input.
 
@@ -281,6 +281,15 @@ class Builder:
 
     # Output.
 
+    @property
+    def finished_share(self) -> float:
+        """The progress of :meth:`finish`, which passes each vertex once and each edge twice."""
+        return min(self._passed_rows / max(self._vertex_count + 2 * self._edge_count, 1), 1)
+
+    async def _count_passed(self, rows: int) -> None:
+        self._passed_rows += rows
+        await self._rest(rows)
+
     async def finish(self) -> Generation:
         vertices = _TableWriter(self._output, self.vertex_kinds, VERTEX_TOPOLOGY, self._shard)
         numbers = await self._write_vertices(vertices)
@@ -315,7 +324,7 @@ class Builder:
                 fields = block.fields
                 ids[table.end : table.end + len(fields)] = fields["id"]
                 await table.add(block, fields["id"], fields["minor"], fields["id"], fields["kind"])
-                await self._rest(len(fields))
+                await self._count_passed(len(fields))
         return await compute(len(ids), partial(_Numbers, ids))
 
     async def _numbered_edges(self, numbers: _Numbers) -> Sorter:
@@ -337,7 +346,7 @@ class Builder:
                 await sorter.add(
                     rows if is_kept.all() else rows.take(is_kept.nonzero()[0], rows.starts())
                 )
-                await self._rest(len(fields))
+                await self._count_passed(len(fields))
         return sorter
 
     async def _write_edges(
@@ -358,7 +367,7 @@ class Builder:
                     distinct, counts = np.unique(pairs, return_counts=True)
                     for pair, count in zip(distinct.tolist(), counts.tolist(), strict=True):
                         ends[is_source, pair >> 32, pair & 0xFFFFFFFF] += count
-                await self._rest(len(ids))
+                await self._count_passed(len(ids))
         return ends, looped
 
 

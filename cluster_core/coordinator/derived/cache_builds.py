@@ -42,7 +42,8 @@ log = logging.getLogger("kotoba.columns")
 REPORT_S: Final = 15.0
 """A build logs its progress this often."""
 ESTIMATED_S_MIN: Final = 3.0
-_PROGRESS: Final = "building the column cache of database %s: %d %% of the store is read"
+READING_SHARE: Final = 0.7
+"""Reading the store takes this part of a build, and sorting the rest."""
 
 _SLICE_S_MAX: Final = 0.03
 """The rest of a longer time between two rests was a wait for another server."""
@@ -81,8 +82,10 @@ class Builds:
         self.began = 0.0
         self.ends = 0.0
         """When the running build is expected to have read all partitions."""
-        self.progress = 0.0
-        """The share of the store that it has read."""
+        self._read_share = 0.0
+        self._from_store: Builder | None = None
+        """The builder of the running build, if that reads the store."""
+        self._reported_at = 0.0
         self._held: frozenset[Partition] | None = None
         """The partitions of the last generation, even if that has been closed."""
         self._measured_bytes = 0.0
@@ -99,6 +102,31 @@ class Builds:
         if current.generation.held != self._sharding.held():
             return await self._built(point)
         return await self._compacted(current, lambda: serving() is current)
+
+    @property
+    def progress(self) -> float:
+        """The progress of a build from the store, from 0 to 1."""
+        if (builder := self._from_store) is None:
+            return 0.0
+        return READING_SHARE * self._read_share + (1 - READING_SHARE) * builder.finished_share
+
+    def status(self) -> str:
+        """Describe the progress, and the time left at the pace so far."""
+        elapsed_s, done = asyncio.get_running_loop().time() - self.began, self.progress
+        if not done or elapsed_s < ESTIMATED_S_MIN:
+            return f"{int(100 * done)} % done"
+        left_s = math.ceil(elapsed_s * (1 - done) / done)
+        left = f"{left_s} s" if left_s < 120 else f"{round(left_s / 60)} min"
+        return f"{int(100 * done)} % done, about {left} left"
+
+    def _report(self) -> None:
+        now = asyncio.get_running_loop().time()
+        if self._from_store is not None and now >= self._reported_at + REPORT_S:
+            self._reported_at = now
+            log.info("building the column cache of database %s: %s", self._database, self.status())
+
+    def note_ended(self) -> None:
+        self._from_store = None
 
     def note_adopted(self, generation: Generation) -> None:
         self._note_resharding(generation)
@@ -172,6 +200,7 @@ class Builds:
         return Builder(timestamp, file, scratch, self._budget.resize_build, spend, shard)
 
     async def _rest(self) -> None:
+        self._report()
         ended = scheduler().steady_s()
         await self._pay(min(ended - self._rested_at, _SLICE_S_MAX))
         self._rested_at = scheduler().steady_s()
@@ -182,7 +211,7 @@ class Builds:
         cursor, owner = self._new_cursor(), self._files.owner()
         builder = await self._builder(point.timestamp, held := self._sharding.held())
         partitions, now = sorted(point.applied), asyncio.get_running_loop().time
-        reported_at = now()
+        self._from_store, self._read_share, self._reported_at = builder, 0.0, now()
         async with aclosing(self._source.snapshot(partitions, point, cursor, held)) as pages:
             async for page in pages:
                 builder.hubs.update(map(int.from_bytes, page.hubs))
@@ -192,10 +221,7 @@ class Builds:
                     if self._sharding.held() is not None:
                         del builder
                         return await self._built(point)
-                read = self.progress = (len(cursor.states) + page.partial) / len(partitions)
-                if now() >= reported_at + REPORT_S:
-                    reported_at = now()
-                    log.info(_PROGRESS, self._database, 100 * read)
+                read = self._read_share = (len(cursor.states) + page.partial) / len(partitions)
                 if page.after:
                     await self._rest()
                     began = self.began + self._rested_s

@@ -41,8 +41,9 @@ from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition
 from cluster_core.coordinator.derived.backlog import Backlog
+from cluster_core.coordinator.derived.build_pin import BuildPin
 from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded
-from cluster_core.coordinator.derived.cache_builds import Builds
+from cluster_core.coordinator.derived.cache_builds import ESTIMATED_S_MIN, REPORT_S, Builds
 from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.coordinator.derived.version_source import (
@@ -91,15 +92,19 @@ RESHARD_S: Final = 5.0
 """A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
 """A peer's gather waits this long for the cache, and is then answered from the store."""
+_BUILT: Final = "built the column cache of database %s in %.2f s"
 
 
 class History(NamedTuple):
-    """Counters of the changes to history that bypass the change log, such as a restore."""
+    """Counters of the changes to history that bypass the change log, such as a restore, and the
+    pin that retains history for a build.
+    """
 
     epoch: Callable[[], int]
     """That of :class:`ChangeCursor`."""
     quarantine_changes: Callable[[], int]
     """The part of the epoch that starts at 0 again after a restart."""
+    pin: BuildPin
 
 
 class ColumnCache:
@@ -127,7 +132,7 @@ class ColumnCache:
         self._source = source
         self._queries = queries
         self._router = router
-        self._epoch, self._quarantine_changes = history
+        self._epoch, self._quarantine_changes, self._pin = history
         self._files = files
         self._files_quarantines = 0
         """The quarantine changes that had happened before the saved generation was built."""
@@ -189,6 +194,17 @@ class ColumnCache:
         return self._is_outdated or bool(
             self._current or self._building or self._budget.cached_bytes
         )
+
+    @property
+    def build_status(self) -> str | None:
+        """The progress of the running build, if no generation serves meanwhile."""
+        return self._builds.status() if self._building and self._current is None else None
+
+    @property
+    def is_build_long(self) -> bool:
+        """True if a build from the store has run long enough for an estimate of its end."""
+        elapsed_s = asyncio.get_running_loop().time() - self._builds.began
+        return self._builds.progress > 0 and elapsed_s >= ESTIMATED_S_MIN
 
     @property
     def advancing_s(self) -> float:
@@ -613,7 +629,8 @@ class ColumnCache:
             applied = self.backlog.applied()
             if self._current is None:
                 self._note_divergence()  # the cursor of a reopened generation sees only later ones
-            current = await self._builds.next(point, lambda: self._current)
+            with self._pin.holding(point.timestamp):
+                current = await self._builds.next(point, lambda: self._current)
             self.backlog.cached = applied
             self._files.adopt_draft()
             self._budget.build_bytes = 0
@@ -622,7 +639,8 @@ class ColumnCache:
             self._metrics.builds += 1
             self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
             self._built_s, self._is_outdated = loop.time() - self._builds.began, False
-            log.debug("built the column cache in %.2f s", self._built_s)
+            level = logging.INFO if self._built_s >= REPORT_S else logging.DEBUG
+            log.log(level, _BUILT, self._database, self._built_s)
             self._start_deriving(current.generation)
         except DiskFull as error:
             if not self._metrics.is_too_large:
@@ -633,14 +651,16 @@ class ColumnCache:
             self._budget.report_shortage()
             retry_s = REFUSED_PAUSE_S
         except KotobaError as error:
-            log.debug("the column cache was not built: %s", error.detail)
+            level = logging.INFO if loop.time() >= self._builds.began + REPORT_S else logging.DEBUG
+            log.log(level, "the column cache was not built: %s", error.detail)
             if not (self._builds.progress or isinstance(error, CacheFailed)):
                 epoch = None
             modes = {replica.mode.name for replica in self._router.replicas.values()}
             if isinstance(error, NoLeader) and "following" in modes:
                 retry_s = 0.0  # a standby's servers learn of each new window moments apart
         finally:
-            self._attempted_epoch, self._builds.progress = epoch, 0.0
+            self._attempted_epoch = epoch
+            self._builds.note_ended()
             self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
             pause_s = 0 if current else retry_s + min(FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
             self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0

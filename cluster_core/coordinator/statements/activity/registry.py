@@ -155,6 +155,8 @@ class Activity:
     builds_constraint = False
     """True while ``CREATE CONSTRAINT`` runs and will still check :attr:`reason`."""
     on_terminate: Callable[[], None] | None = None
+    timeout_refusal: Callable[[], KotobaError | None] | None = None
+    """May return a retryable error to replace the timeout of the current statement."""
     reason: str | None = None
     """Why the transaction was terminated."""
     journal: Mapping[Hashable, tuple[object, object]] = MappingProxyType({})
@@ -227,7 +229,7 @@ class Activity:
         self._statement_began_s = steady_s()
         if self.claimant is not None:
             self._locks_before_statement = self._locks()
-        self.journal = Activity.journal
+        self.journal, self.timeout_refusal = Activity.journal, None
         self.usage = Usage(statement.program.fingerprint, statement.now_ms, steady_s)
         return self.usage
 
@@ -306,6 +308,7 @@ class Activity:
             outer._ended_batches_waited_s += self._locks()[1]
         # All of these refer back to this object.
         self._attempt = self._is_stalled = self.on_terminate = self._scope = None
+        self.timeout_refusal = None
 
     # Termination.
 
@@ -362,7 +365,9 @@ class Activity:
             return self.error()
         if self._is_stalled is not None and self._is_stalled():
             return NoLeader("not every partition has a leader; nothing was executed")
-        return timed_out()
+        if self.timeout_refusal is None or self.batches or self.committed_batches:
+            return timed_out()
+        return self.timeout_refusal() or timed_out()
 
     def reschedule(self, deadline: float | None) -> None:
         """Move the deadline of the running :meth:`in_time` block. None suspends it."""

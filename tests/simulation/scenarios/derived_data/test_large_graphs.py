@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from contextlib import nullcontext
 from dataclasses import replace
 
@@ -14,7 +15,8 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.derived import cache_builds, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.errors import NoLeader, OutcomeUnknown, TooLarge
+from cluster_core.coordinator.statements.reads.snapshot_reader import _StatementGather
+from cluster_core.errors import NoLeader, OutcomeUnknown, TooLarge, Unavailable
 from cluster_core.graph.requests.operations import DeleteNode
 from cluster_core.scan.plan import FindNodes
 from cluster_core.txn.detach import EdgeDeletion
@@ -32,6 +34,7 @@ HUBS = replace(
     IDLE, limits=replace(IDLE.limits, transaction_detach_edges_max=2, detach_step_edges_max=2)
 )
 WITHOUT_CACHE = replace(IDLE.storage, column_cache_bytes_max=0)
+PROGRESS = r"\d+ % done, about \d+ (s|min) left"
 EDGES = "MATCH ()-[e]->() RETURN e.n"
 
 
@@ -175,7 +178,20 @@ def test_a_build_of_the_cache_resumes_after_errors(monkeypatch, caplog, nodes, e
         assert await cached(node) == list(range(1, 41))
 
     play_cached(scenario, 0, nodes=nodes)
-    assert "% of the store is read" in caplog.text
+    assert re.search(PROGRESS, caplog.text)
+
+
+def slow_builds(monkeypatch, page_s):
+    monkeypatch.setattr(version_source, "PAGE_VERSIONS", 1)
+    monkeypatch.setattr(version_source, "PAGE_BYTES", 300)
+    page = VersionSource._page
+
+    async def slowly(self, request):
+        if request.since is None:
+            await asyncio.sleep(page_s)
+        return await page(self, request)
+
+    monkeypatch.setattr(VersionSource, "_page", slowly)
 
 
 @pytest.mark.parametrize(("page_s", "is_answered"), [(1, True), (4, False)])
@@ -183,26 +199,67 @@ def test_a_scan_beyond_its_limit_waits_for_a_build_that_ends_in_time(
     monkeypatch, page_s, is_answered
 ):
     monkeypatch.setattr(cache_access, "REFUSED_COST_MIN", 0)
-    monkeypatch.setattr(version_source, "PAGE_VERSIONS", 1)
-    monkeypatch.setattr(version_source, "PAGE_BYTES", 300)
-    page = VersionSource._page
-
-    async def slowly(self, request):
-        await asyncio.sleep(page_s)
-        return await page(self, request)
 
     async def scenario(world):
         await settle(world)
         (node,) = world.nodes
         await cypher(node, "UNWIND range(1, 100) AS n CREATE ({n: n})")
-        monkeypatch.setattr(VersionSource, "_page", slowly)
+        slow_builds(monkeypatch, page_s)
         began = world.loop.time()
-        with nullcontext() if is_answered else pytest.raises(TooLarge, match="query_scanned_max"):
+        with nullcontext() if is_answered else pytest.raises(Unavailable, match=PROGRESS):
             assert await stored_or_cached(node, timeout_ms=40_000) == list(range(1, 101))
         assert (world.loop.time() - began > 20) == is_answered
 
     limits = LimitConfig(query_scanned_max=50)
     play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, limits=limits))
+
+
+def test_a_scan_beyond_its_limit_is_not_retryable_without_a_cache():
+    async def scenario(world):
+        await settle(world)
+        (node,) = world.nodes
+        await cypher(node, "UNWIND range(1, 100) AS n CREATE ({n: n})")
+        with pytest.raises(TooLarge, match="query_scanned_max"):
+            await stored_or_cached(node)
+
+    limits = LimitConfig(query_scanned_max=50)
+    play(0, scenario, nodes=1, config=replace(IDLE, storage=WITHOUT_CACHE, limits=limits))
+
+
+def test_a_long_scan_that_times_out_during_a_build_is_retryable(monkeypatch):
+    monkeypatch.setattr(cache_access, "REFUSED_COST_MIN", 0)
+
+    async def scenario(world):
+        await settle(world)
+        (node,) = world.nodes
+        await cypher(node, "UNWIND range(1, 100) AS n CREATE ({n: n})")
+        slow_builds(monkeypatch, 4)
+        with held(_StatementGather, "ask"), pytest.raises(Unavailable, match=PROGRESS):
+            await stored_or_cached(node, timeout_ms=10_000)
+
+    limits = LimitConfig(query_scanned_max=200)
+    play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, limits=limits))
+
+
+@pytest.mark.parametrize("is_pinned", [True, False])
+def test_a_build_beside_a_writer_outlasts_the_retention_by_its_pin(monkeypatch, is_pinned):
+    async def scenario(world):
+        await settle(world)
+        (node,) = world.nodes
+        await cypher(node, "UNWIND range(1, 100) AS n CREATE ({n: n})")
+        if is_pinned:
+            monkeypatch.setattr(version_source, "LARGE_GRAPH_VERSIONS", 10)
+        slow_builds(monkeypatch, 0.5)
+        await stored_or_cached(node)
+        for number in range(101, 121):
+            await cypher(node, f"CREATE ({{n: {number}}})")
+            await asyncio.sleep(1)
+        assert await stored_or_cached(node) == list(range(1, 121))
+        metrics = node.cluster.node.column_metrics
+        assert (metrics.builds, metrics.hits) == ((1, 1) if is_pinned else (0, 0))
+
+    replication = replace(IDLE.replication, history_retention_ms=2_000)
+    play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, replication=replication))
 
 
 def test_a_count_that_reads_more_than_its_estimate_waits_for_the_build_too(monkeypatch):

@@ -20,6 +20,7 @@ from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.values import Datum, Element, Relationship, with_elements
+from cluster_core.errors import Unavailable
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["StoreCacheAccess"]
@@ -71,6 +72,8 @@ that the snapshot took, so an advance may take this many times as long, up to a 
 
 
 class StoreCacheAccess(StoreReads):
+    _has_missed_build = False
+
     def wants_columns(self, cost: float) -> bool:
         least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
         return cost >= least and not self.changes.touched and self._context.columns.is_enabled
@@ -97,6 +100,24 @@ class StoreCacheAccess(StoreReads):
         """A view of the cache applies either a read policy or the transaction's changes."""
         return self.changes.is_masked and bool(self.changes.touched)
 
+    def build_refusal(self) -> Unavailable | None:
+        cache = self._context.columns
+        status = cache.build_status if cache.latest is None else "100 % done"
+        if not self._has_missed_build or status is None:
+            return None
+        return Unavailable(
+            f"the statement needs the column cache, which is being built ({status}); "
+            "try again, or allow it a longer timeout"
+        )
+
+    def _timeout_refusal(self) -> Unavailable | None:
+        is_read = self.snapshot_reader.read_tracker is None and not self.has_side_effects
+        return self.build_refusal() if is_read and self._context.columns.is_build_long else None
+
+    def _may_be_refused(self, cost: float) -> bool:
+        scanned_max = self._context.limits.query_scanned_max
+        return cost >= max(scanned_max / REFUSED_MARGIN, REFUSED_COST_MIN)
+
     def renew_scan_budget(self) -> None:
         self.snapshot_reader.prolong(self.snapshot_reader.deadline)
 
@@ -114,9 +135,13 @@ class StoreCacheAccess(StoreReads):
         latest = reader.latest if isinstance(reader, RestrictedReader) else None
         present = point if latest is None else await latest.present(reader.deadline)
         patience_s, limit_s = self._patience(cost, present, loop.time() - began)
-        if latest is not None and await cache.at(present, patience_s, limit_s) is None:
-            return None
-        if (generation := await cache.at(point, patience_s, limit_s)) is None:
+        generation = None
+        if latest is None or await cache.at(present, patience_s, limit_s) is not None:
+            generation = await cache.at(point, patience_s, limit_s)
+        self._has_missed_build = generation is None and cache.build_status is not None
+        if generation is None:
+            if self._has_missed_build and self.activity and self._may_be_refused(cost):
+                self.activity.timeout_refusal = self._timeout_refusal
             return None
         gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
         view = GraphView(generation, point.timestamp, names, spend, reader.read_log(), gatherer)
@@ -145,7 +170,7 @@ class StoreCacheAccess(StoreReads):
         """Return how long to wait for the cache, and how long while its advance progresses."""
         cache, left_s = self._context.columns, left_ms(self.snapshot_reader.deadline) / 2_000
         slow_s = min(PATIENCE_SNAPSHOTS * snapshot_s, PATIENCE_S_MAX)
-        if cost >= max(self._context.limits.query_scanned_max / REFUSED_MARGIN, REFUSED_COST_MIN):
+        if self._may_be_refused(cost):
             cost, left_s = math.inf, 2 * left_s * REFUSED_TIME_SHARE
         worth_s = limit_s = min(cost * COST_S, self.cache_wait_s_max)
         if worth_s >= COSTLY_S:
