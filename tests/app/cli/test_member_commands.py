@@ -74,8 +74,8 @@ def until_interrupted(*answers: respx.MockResponse) -> Callable[[object], respx.
     return answer
 
 
-def moving(*, paused: bool = False) -> None:
-    respx.get(f"{URL}/v1/rebalance").respond(json={"paused": paused})
+def moving(**changes: object) -> None:
+    respx.get(f"{URL}/v1/rebalance").respond(json=AT_REST | changes)
 
 
 def health(*reasons: str) -> None:
@@ -185,6 +185,17 @@ def test_waiting_for_moves_reports_that_they_are_paused(
         lines = lines_of(capsys)
         paused = lines.index("rebalancing is paused: nothing moves")
         assert lines[paused + 1] == "  to go on: kotoba rebalance --resume"
+
+
+@respx.mock
+def test_waiting_for_moves_reports_the_time_left(capsys: pytest.CaptureFixture[str]) -> None:
+    lost = member("node3", state="lost")
+    respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), lost))
+    respx.delete(f"{URL}/v1/members/node3").respond(202, json=lost)
+    moving(replicas_left=3, seconds_left=59)
+    for command in (["members"], ["members", "remove", "node3", "--force"]):
+        assert kotoba(*command) == 0
+        assert "about 59 s left" in lines_of(capsys)
 
 
 @respx.mock

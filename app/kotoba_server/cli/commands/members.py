@@ -40,7 +40,7 @@ def list_members(url: str, *, as_json: bool, watch: bool) -> None:
         members = request(url, "GET", "/v1/members")["members"]
         waiting = [one for one in members if one["state"] in ("draining", "lost")]
         notices = _notices(url, members) or [_verdict(url, members)]
-        return page([*notices, *_pause(url, waiting)], _table(members))
+        return page([*notices, *_progress(url, waiting)], _table(members))
 
     show(lambda: request(url, "GET", "/v1/members"), view, as_json=as_json, watch=watch)
 
@@ -90,17 +90,19 @@ def _silence(url: str, silent: list[Member], members: list[Member]) -> Notice:
     )
 
 
-def _pause(url: str, waiting: list[Member]) -> list[Notice]:
-    """Return a notice if paused rebalancing keeps replicas on members that are leaving."""
+def _progress(url: str, waiting: list[Member]) -> list[Notice]:
+    """Return the time left for the replicas of leaving members, or a notice of a pause."""
     if not any(one["replicas"] for one in waiting):
         return []
     try:
-        is_paused = request(url, "GET", "/v1/rebalance")["paused"]
+        status = request(url, "GET", "/v1/rebalance")
     except CommandFailed:  # the contacted server may be the one leaving
-        is_paused = False
-    if not is_paused:
         return []
-    return [Notice("rebalancing is paused: nothing moves", "red", (_RESUME,))]
+    if status["paused"]:
+        return [Notice("rebalancing is paused: nothing moves", "red", (_RESUME,))]
+    if not status["seconds_left"]:
+        return []
+    return [Notice(f"about {duration(status['seconds_left'])} left", "cyan")]
 
 
 def _move(member: Member) -> list[Notice]:
@@ -172,7 +174,7 @@ def remove(url: str, name: str, *, force: bool, wait_s: float) -> None:
     output = console()
     if wait_s:
         member = _wait_until_removed(url, member, wait_s, output)
-    output.print(page([_removal(member), *_pause(url, [member])]))
+    output.print(page([_removal(member), *_progress(url, [member])]))
 
 
 def _wait_until_removed(url: str, member: Member, wait_s: float, output: Console) -> Member:
@@ -187,7 +189,7 @@ def _wait_until_removed(url: str, member: Member, wait_s: float, output: Console
                 raise CommandFailed(
                     f"after {wait_s:g} s {name} still has {left}; it goes on leaving"
                 )
-            live.update(page([*_move(member), *_pause(url, [member])]), refresh=True)
+            live.update(page([*_move(member), *_progress(url, [member])]), refresh=True)
             time.sleep(_POLL_S)
             member = _as_of_now(url, member)
             if member["state"] == "active":
