@@ -50,6 +50,7 @@ from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.locking.intents import StoredIntent
 from cluster_core.replication.locking.segments import transaction_of
 from cluster_core.replication.messaging.rpc import decoded
+from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.replication.waiters import Waiters
 from cluster_core.scan.host import ReadAgain, ReadPoint
@@ -328,12 +329,24 @@ class Reads:
         for partition in partitions:
             replica = replicas.get(partition + FIRST_PARTITION_GROUP)
             if replica is not None and replica.failed is None:
-                servers[partition] = here
+                index = point.applied.get(partition)
+                must_wait = index is not None and (replica.applied < index or replica.intents)
+                servers[partition] = self._node_to_wait_at(replica) if must_wait else here
             elif partition in point.applied or point.skip_intents:
                 servers[partition] = self._node_with(partition)
             else:
                 raise NoLeader(f"{self._title(partition)} moved away before it was read; ask again")
         return servers
+
+    def _node_to_wait_at(self, replica: Replica) -> NodeId:
+        """This server, or the leader if ``replica`` is moving away.
+
+        A replica gets no more entries once its leader has removed it, and learns of that only from
+        the partition table. A read would wait until then.
+        """
+        table, leader = self._router.tables.get(replica.group), replica.leader
+        is_leaving = table is not None and replica.id not in table.wanted
+        return leader if is_leaving and leader is not None else self.node_id
 
     def _node_with(self, partition: int) -> NodeId:
         """Another server with a replica, preferably the leader."""

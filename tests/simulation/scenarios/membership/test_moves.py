@@ -13,7 +13,11 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from cluster_core.graph.model.events import ClusterEvent
-from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, read_replica_record
+from cluster_core.jobs.rebalance.local_replicas import (
+    LocalReplicaRecord,
+    LocalReplicas,
+    read_replica_record,
+)
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys
 from cluster_core.topology.membership.members import Member
@@ -58,6 +62,23 @@ def test_a_moved_replica_leaves_no_data_behind() -> None:
             assert await count(node) == VERTICES + number
             await create(node, n=VERTICES)
         assert (await source.cluster.get_status()).partitions.moving == 0
+
+    play(1, scenario, nodes=5)
+
+
+def test_a_read_does_not_wait_for_a_replica_that_its_leader_has_removed(monkeypatch) -> None:
+    monkeypatch.setattr(LocalReplicas, "_remove", lambda *_: None)
+
+    async def scenario(world: World) -> None:
+        await with_things(world)
+        leader, replica = leading(world, GROUP)
+        source = next(node for node in insiders(world) if node is not leader)
+        removed = replica_of(source, GROUP)
+        await move(leader, source, outsiders(world)[0])
+        await world.until(lambda: removed.id not in replica.raft.configuration.members, 10, "out")
+        await create(leader, n=VERTICES)
+        assert await count(source) == VERTICES + 1
+        assert replica_of(source, GROUP).applied < replica.applied
 
     play(1, scenario, nodes=5)
 
