@@ -82,6 +82,42 @@ class SstWriter(Protocol):
         ...
 
 
+class SstSpool(Protocol):
+    """Builds a large SST file outside memory. It may raise StorageFailed, which is not final."""
+
+    def add(self, pairs: list[tuple[bytes, bytes]]) -> int:
+        """Append pairs, and return their approximate size. Keys must be strictly ascending."""
+        ...
+
+    async def convert(self) -> None:
+        """Write the file, which must have at least one pair, off the event loop."""
+        ...
+
+    def parts(self, size: int) -> Iterator[bytes]:
+        """Read the converted file in parts of ``size`` bytes. It is verified at the end."""
+        ...
+
+
+class SstExchange(Protocol):
+    """Large SST files of DATA, which engines of the same ``format`` can exchange.
+
+    A file is worth writing for ``bytes_min`` of keys and values, and should end at ``bytes_max``.
+    """
+
+    format: str
+    bytes_min: int
+    bytes_max: int
+
+    def spool(self) -> AbstractContextManager[SstSpool]: ...
+
+    async def ingest(self, parts: AsyncIterator[bytes]) -> None:
+        """Ingest a file atomically and durably. It fails like :meth:`Engine.write`.
+
+        It bypasses the write-ahead log: a crash may keep it, and lose earlier unsynced writes.
+        """
+        ...
+
+
 class Scan(Iterator[tuple[bytes, bytes]], Protocol):
     """Iterator over a key range, in key order, on a snapshot taken when it was opened."""
 
@@ -126,6 +162,9 @@ class Engine(Protocol):
 
     def table(self) -> AbstractContextManager[SstWriter]: ...
 
+    @property
+    def ssts(self) -> SstExchange: ...
+
     def has_l0_backlog(self) -> bool:
         """Return whether ingesting more SST files would stall writes until a compaction."""
         ...
@@ -151,6 +190,12 @@ class Engine(Protocol):
 
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> Scan:
         """The pairs with ``begin <= key < end``, in key order, as of the moment of the call."""
+        ...
+
+    def bulk_scan(self, family: int, begin: bytes, end: bytes) -> Scan:
+        """Like :meth:`scan`, for one pass over a large range. It bypasses the block cache, and
+        each fetch is the work of one time slice.
+        """
         ...
 
     def read(

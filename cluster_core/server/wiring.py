@@ -334,6 +334,7 @@ class Subsystems(ABC):
             self.random,
             config.replication,
             self.initial_cluster.cluster_id,
+            self.router.cluster_version,
         )
         self._local_replicas = LocalReplicas(
             self.host,

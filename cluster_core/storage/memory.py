@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import nullcontext
 from itertools import islice
 from typing import Final, NoReturn
@@ -65,14 +65,19 @@ class MemoryBatch:
             self.changes.append((family, begin, None, end))
 
     def ingest(self, table: bytes) -> None:
-        before, ingested = MemoryBatch(), MemoryBatch()
+        before = MemoryBatch()
         before.changes, self.changes = self.changes, []
-        for key, value in msgspec.msgpack.decode(table, type=list[_Pair]):
-            ingested.put(DATA, key, value)
-        self.parts.append((before, ingested))
+        self.parts.append((before, _batch_of(table)))
 
     def __len__(self) -> int:
         return len(self.changes) + len(self.parts)
+
+
+def _batch_of(table: bytes) -> MemoryBatch:
+    batch = MemoryBatch()
+    for key, value in msgspec.msgpack.decode(table, type=list[_Pair]):
+        batch.put(DATA, key, value)
+    return batch
 
 
 class _MemoryTable:
@@ -87,6 +92,40 @@ class _MemoryTable:
     def finish(self) -> bytes:
         assert self._pairs, "no table is empty"
         return msgspec.msgpack.encode(self._pairs)
+
+
+class _MemorySpool:
+    def __init__(self) -> None:
+        self._table = _MemoryTable()
+
+    def add(self, pairs: list[_Pair]) -> int:
+        self._table.add(pairs)
+        return sum(len(key) + len(value) for key, value in pairs)
+
+    async def convert(self) -> None:
+        await asyncio.sleep(0)
+
+    def parts(self, size: int) -> Iterator[bytes]:
+        table = self._table.finish()
+        return (table[begin : begin + size] for begin in range(0, len(table), size))
+
+
+class _MemoryExchange:
+    """An :class:`~cluster_core.common.ports.SstExchange`, whose files are small."""
+
+    format = "memory"
+    bytes_min = 2_000
+    bytes_max = 16_000
+
+    def __init__(self, engine: MemoryEngine) -> None:
+        self._engine = engine
+
+    def spool(self) -> nullcontext[_MemorySpool]:
+        return nullcontext(_MemorySpool())
+
+    async def ingest(self, parts: AsyncIterator[bytes]) -> None:
+        self._engine._ingest(b"".join([part async for part in parts]))
+        await asyncio.sleep(self._engine.disk.sync_delay())
 
 
 class _Families:
@@ -142,6 +181,8 @@ class MemoryDisk:
         self.fail_writes: type[StorageFull] | type[StorageFailed] | None = None
         self.families = _Families()
         self.owner: MemoryEngine | None = None
+        self.on_ingestion: Callable[[bytes], None] | None = None
+        """Called with the first key of each file that bypasses the log."""
 
 
 class MemoryEngine:
@@ -207,6 +248,19 @@ class MemoryEngine:
         self._journal.append(batch)  # even if it fails: a failed write may be on disk
         self._written += 1
         self._check_fault(sum([len(key) + len(value or b"") for _, key, value, _ in batch.changes]))
+        self._show(batch)
+
+    def _ingest(self, table: bytes) -> None:
+        """Put a file on the disk, ahead of the unsynced batches."""
+        self._check_writable()
+        self._check_fault(len(table))
+        batch = _batch_of(table)
+        if self.disk.on_ingestion is not None:
+            self.disk.on_ingestion(batch.changes[0][1])
+        self.disk.families.apply(batch)
+        self._show(batch)
+
+    def _show(self, batch: MemoryBatch) -> None:
         for scan in list(self._scans):  # the order is arbitrary and has no effect
             scan.freeze()
         self._families.apply(batch)
@@ -223,6 +277,10 @@ class MemoryEngine:
 
     def table(self) -> nullcontext[_MemoryTable]:
         return nullcontext(_MemoryTable())
+
+    @property
+    def ssts(self) -> _MemoryExchange:
+        return _MemoryExchange(self)
 
     def has_l0_backlog(self) -> bool:
         return False
@@ -251,6 +309,9 @@ class MemoryEngine:
         scan = _MemoryScan(self, self._families.maps[family], begin, end, reverse)
         self._scans.add(scan)
         return scan
+
+    def bulk_scan(self, family: int, begin: bytes, end: bytes) -> _MemoryScan:
+        return self.scan(family, begin, end)
 
     def read(
         self, family: int, begin: bytes, end: bytes, size: int

@@ -23,13 +23,15 @@ uses only bounded iterators while it is slow.
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections import deque
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
 from functools import partial
+from itertools import islice
 from time import monotonic, thread_time
-from typing import Final
+from typing import Any, Final
 from weakref import WeakSet
 
 from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
@@ -54,6 +56,7 @@ from cluster_core.storage.rocks_options import (
 )
 from cluster_core.storage.scrub import Scrub, Scrubber
 from cluster_core.storage.sst import RocksSstWriter, SstFiles
+from cluster_core.storage.sst_exchange import RocksSstExchange
 from cluster_core.storage.sync_thread import SyncThread
 from cluster_core.storage.watermark import WRITES_KEY, Watermark, read_write_count
 
@@ -77,6 +80,8 @@ _STEPPED_MIN: Final = 8
 _SEEKING_CALLS: Final = 4
 _FETCH_MAX: Final = 64
 _FETCH_BYTES_MAX: Final = 1 << 20
+_BULK_FETCH_MAX: Final = 1_024
+_BULK_FETCH_BYTES_MAX: Final = 128 << 10
 _WRITE_BUFFER_SHARE: Final = 64
 """A memtable takes at most the disk size divided by this, so that the reserve has room for the SST
 files of two memtables.
@@ -198,6 +203,7 @@ class RocksEngine:
         self._thread = SyncThread()
         self._compaction = IdleCompaction(self._families)
         self._tables = SstFiles(self._path, table_options())
+        self.ssts = RocksSstExchange(self._tables, self._data, self._record_files, self._failure)
         self._scrubber = Scrubber(self._path, self._families, inventory, scrub or Scrub())
         try:
             self._writes = read_write_count(self._families[RAFT])
@@ -266,6 +272,17 @@ class RocksEngine:
 
     def table(self) -> AbstractContextManager[RocksSstWriter]:
         return self._tables.draft()
+
+    def _data(self) -> Rdict:
+        self._writable()
+        self._cursor = None
+        return self._families[DATA]
+
+    async def _record_files(self) -> None:
+        try:
+            await asyncio.wrap_future(self._scrubber.record_soon())
+        except StorageDamaged as error:
+            raise self._note_damage(error.detail) from error
 
     def has_l0_backlog(self) -> bool:
         self._writable()
@@ -366,6 +383,14 @@ class RocksEngine:
         except Exception as error:
             raise self._read_failure(error) from error
 
+    def bulk_scan(self, family: int, begin: bytes, end: bytes) -> _BulkScan:
+        try:
+            scan = _BulkScan(self, self._families[family], begin, end)
+        except Exception as error:
+            raise self._read_failure(error) from error
+        self._scans.add(scan)
+        return scan
+
     def read(
         self, family: int, begin: bytes, end: bytes, size: int
     ) -> tuple[list[bytes], list[bytes]]:
@@ -421,6 +446,7 @@ class RocksEngine:
         if self._state != "ok" or self._db is None:
             return
         now, compaction = monotonic(), self._compaction
+        self.ssts.tidy(now)
         try:
             self._scrubber.step(now)
         except StorageDamaged as error:
@@ -476,6 +502,7 @@ class RocksEngine:
         if db is None:
             return
         self._thread.close()
+        self.ssts.close()
         if self._compaction.is_running:  # it may take long, and the memtables are in the log
             db.cancel_all_background(True)
         self._compaction.close()
@@ -675,6 +702,49 @@ class _Scan:
         self._cut = self._cursor is not None
         self._cursor = None
         self._options = None
+
+
+class _BulkScan(_Scan):
+    """A scan through ``items``, which takes one call for a pair instead of three.
+
+    That treats a corrupt block as the end of the range. So an ordinary iterator on the same state
+    takes over where it ends, and reports the damage.
+    """
+
+    __slots__ = ("_items", "_unread")
+
+    def __init__(self, engine: RocksEngine, family: Rdict, begin: bytes, end: bytes) -> None:
+        options = _uncached(end)
+        super().__init__(engine, iter(()), family.iter(options), options, end)
+        self._items: Iterator[Any] | None = family.items(False, begin, options)
+        self._unread = begin
+
+    def fetch(self) -> list[_Pair]:
+        if pairs := list(self._buffer):
+            return pairs
+        room = _BULK_FETCH_BYTES_MAX
+        for pair in islice(self._items or (), _BULK_FETCH_MAX):
+            pairs.append(pair)
+            if (room := room - len(pair[1])) <= 0:
+                break
+        if pairs:
+            self._unread = pairs[-1][0] + b"\0"
+            return pairs
+        self._leave_items()
+        return super().fetch()
+
+    def seek(self, key: bytes) -> None:
+        self._leave_items()
+        super().seek(key)
+
+    def cut(self) -> None:
+        self._items = None
+        super().cut()
+
+    def _leave_items(self) -> None:
+        if self._items is not None and self._cursor is not None:
+            self._items = None
+            self._cursor.seek(self._unread)
 
 
 def _uncached(end: bytes) -> ReadOptions:

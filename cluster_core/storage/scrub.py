@@ -92,6 +92,10 @@ class Scrubber:
         if is_scrub_due or logs is not None:
             self._work = self._thread.submit(self._run_step, now, logs, is_scrub_due)
 
+    def record_soon(self) -> Future[None]:
+        """Refresh the inventory ahead of its schedule. The result may be StorageDamaged."""
+        return self._thread.submit(self._run_step, 0.0, self._measure_logs(), False)
+
     def close(self, *, flush: bool) -> None:
         """Stop. With ``flush``, write the memtables out first, so that their files are recorded."""
         self._thread.shutdown(wait=True)

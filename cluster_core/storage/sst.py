@@ -19,7 +19,7 @@ from rocksdict import IngestExternalFileOptions, Options, Rdict, SstFileWriter
 
 from cluster_core.errors import StorageFailed
 
-__all__ = ["RocksSstWriter", "SstFiles"]
+__all__ = ["RocksSstWriter", "SstFiles", "ingest_file", "remove_file", "writing"]
 
 _SUFFIX: Final = ".table"
 
@@ -30,27 +30,34 @@ class RocksSstWriter:
     def __init__(self, path: Path, options: Options) -> None:
         self._path = path
         self._writer = SstFileWriter(options)
-        with self._writing():
+        with writing(self._path):
             self._writer.open(str(path))
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         writer = self._writer
-        with self._writing():
+        with writing(self._path):
             for key, value in pairs:
                 writer[key] = value
 
-    def finish(self) -> bytes:
-        with self._writing():
+    def close(self) -> None:
+        """Complete the file on the disk."""
+        with writing(self._path):
             self._writer.finish()
+
+    def finish(self) -> bytes:
+        self.close()
+        with writing(self._path):
             return self._path.read_bytes()
 
-    @contextmanager
-    def _writing(self) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:
-            why = "an SST file cannot be written; check the disk of this server"
-            raise StorageFailed(why, private=f"{self._path}: {error}") from error
+
+@contextmanager
+def writing(path: Path) -> Iterator[None]:
+    """Report any failure with the temporary file ``path`` as StorageFailed."""
+    try:
+        yield
+    except Exception as error:
+        why = "an SST file cannot be written; check the disk of this server"
+        raise StorageFailed(why, private=f"{path}: {error}") from error
 
 
 class SstFiles:
@@ -64,27 +71,44 @@ class SstFiles:
         self._paths = (Path(folder, f"{own}-{number}{_SUFFIX}") for number in count())
         self._options = options
         for left in Path(folder).glob(f"*{_SUFFIX}"):
-            _remove(left)
+            remove_file(left)
+
+    def new_path(self) -> Path:
+        """Return an unused path. The next opening of the store removes a file left there."""
+        return next(self._paths)
 
     @contextmanager
     def draft(self) -> Iterator[RocksSstWriter]:
-        path = next(self._paths)
+        path = self.new_path()
         try:
             yield RocksSstWriter(path, self._options)
         finally:
-            _remove(path)
+            remove_file(path)
 
     def ingest(self, family: Rdict, table: bytes) -> None:
         """Ingest the SST file ``table``. RocksDB syncs the file, the folder and the MANIFEST."""
-        path, options = next(self._paths), IngestExternalFileOptions()
-        options.set_move_files(True)
+        path = self.new_path()
         try:
             path.write_bytes(table)
-            family.ingest_external_file([str(path)], options)
+            ingest_file(family, path)
         finally:
-            _remove(path)
+            remove_file(path)
 
 
-def _remove(path: Path) -> None:
+def ingest_file(family: Rdict, path: Path, *, may_flush: bool = True) -> bool:
+    """Move a file into ``family``. Returns False if that needs a flush that is not allowed."""
+    options = IngestExternalFileOptions()
+    options.set_move_files(True)
+    options.set_allow_blocking_flush(may_flush)
+    try:
+        family.ingest_external_file([str(path)], options)
+    except Exception as error:
+        if may_flush or "requires flush" not in str(error):
+            raise
+        return False
+    return True
+
+
+def remove_file(path: Path) -> None:
     with suppress(OSError):
         os.unlink(path)

@@ -34,6 +34,9 @@ RANGE_CHECKS: Final = 13
 JOURNALED_LOADS: Final = 13
 """Every replica notes ``Command.garbage`` in its GC journal."""
 
+SST_SNAPSHOTS: Final = 13
+"""Raft snapshots with SST files. A receiver that was rolled back could not install them."""
+
 READ_COMMITTED: Final = 12
 """A prepare checks ``ReadSet.locks``, and a grant waits for the intents that have them."""
 

@@ -15,6 +15,7 @@ import pickle
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from threading import Event
 from typing import Any, Final
 
@@ -40,10 +41,12 @@ unless it is running or waits for a core. The kernel enforces that limit.
 class Worker:
     """Runs one task at a time in a process. A thread waits for the answer.
 
-    ``purpose`` completes "the process for …".
+    ``purpose`` completes "the process for …". A process that stays larger than
+    ``idle_bytes_max`` after a task is ended.
     """
 
-    def __init__(self, purpose: str) -> None:
+    def __init__(self, purpose: str, idle_bytes_max: int = _IDLE_BYTES_MAX) -> None:
+        self._idle_bytes_max = idle_bytes_max
         self._purpose = purpose
         self._reset()
         atexit.register(self.stop)
@@ -80,6 +83,11 @@ class Worker:
         process, self._process = self._process, None
         return None if process is None else process.end()
 
+    def stop_when_idle(self) -> None:
+        """End the process after the calls made so far, without waiting for them."""
+        with suppress(RuntimeError):  # the interpreter exits, and ends the process itself
+            self._thread.submit(self.stop)
+
     def _call(self, request: Request, cancelled: Event) -> object:
         self._running = cancelled
         try:
@@ -87,7 +95,7 @@ class Worker:
                 try:
                     process = self._process = self._process or _Process()
                     outcome = None if cancelled.is_set() else process.exchange(request)
-                    if process.resident_bytes > _IDLE_BYTES_MAX:
+                    if process.resident_bytes > self._idle_bytes_max:
                         self.stop()
                     return outcome
                 except Exception as error:  # an unread response would answer the next call

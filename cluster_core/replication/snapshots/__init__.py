@@ -1,7 +1,7 @@
 """Raft snapshot transfer (InstallSnapshot, §7): catches up a replica after log compaction.
 
-``sender.py`` is the leader's side and ``receiver.py`` the follower's. ``staging.py`` stores the
-chunks and installs them, and ``messages.py`` defines the protocol.
+``sender.py`` is the leader's side and ``receiver.py`` the follower's. ``encoding.py`` makes the
+chunks, ``staging.py`` stores and installs them, and ``messages.py`` defines the protocol.
 """
 
 from cluster_core.replication.snapshots.messages import SNAPSHOT

@@ -4,12 +4,12 @@
 
     sender                                        receiver
       │ Begin    which snapshot, its configuration   │ admits it, or asks for a retry
-      │ Chunk 0  pairs, and their checksum           │ durable before the response
+      │ Chunk 0  a payload, and its checksum         │ durable before the response
       │ Chunk 1  …                                   │
       │ Finish   how many chunks, digest over all    │ verifies, installs; polled until done
 
 Every response reports the receiver's position, so any request may be repeated after a lost response
-or a restart of the receiver.
+or a restart of the receiver. The sender repeats Begin as a keepalive while it writes an SST file.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ from cluster_core.common.types import NodeId
 from cluster_core.raft.messages import SnapshotOffer
 
 __all__ = [
+    "LAST_PART",
+    "PART",
     "SNAPSHOT",
     "Begin",
     "Chunk",
@@ -40,6 +42,10 @@ __all__ = [
 
 SNAPSHOT: Final = "snapshot"
 """The RPC method name."""
+
+PART: Final = b"\1"
+LAST_PART: Final = b"\2"
+"""The first byte of a payload that is a part of an SST file. Encoded pairs begin with neither."""
 
 Pairs = list[bytes]
 """Alternating keys and values."""
@@ -65,7 +71,10 @@ class Begin(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
 
 class Chunk(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """One chunk. ``pairs`` is from :func:`encode_pairs`, and ``checksum`` is its SHA-256."""
+    """One chunk. ``checksum`` is the SHA-256 of the payload ``pairs``.
+
+    That is from :func:`encode_pairs`, or a part of an SST file.
+    """
 
     header: Header
     number: int
@@ -87,11 +96,13 @@ Request = Begin | Chunk | Finish
 class Position(msgspec.Struct, array_like=True, frozen=True):
     """The receiver's response. All chunks before ``next`` are durable.
 
-    ``installed`` means that the replica durably has everything in the snapshot.
+    ``installed`` means that the replica durably has everything in the snapshot. ``sst_format``
+    answers Begin, and names the files that the receiver can ingest.
     """
 
     next: int
     installed: bool = False
+    sst_format: str = ""
 
 
 encode = msgspec.msgpack.Encoder().encode
@@ -101,6 +112,6 @@ encode_pairs = encode
 decode_pairs = msgspec.msgpack.Decoder(Pairs).decode
 
 
-def is_intact(pairs: bytes, checksum: bytes) -> bool:
-    """True if the encoded pairs match the sender's checksum."""
-    return sha256(pairs).digest() == checksum
+def is_intact(payload: bytes, checksum: bytes) -> bool:
+    """True if the payload matches the sender's checksum."""
+    return sha256(payload).digest() == checksum

@@ -218,7 +218,7 @@ class Receiver:
             staging.begin()
             transfer = _Transfer(staging, asyncio.get_running_loop().time())
             self._transfers[group] = transfer
-        return Position(transfer.staging.next)
+        return Position(self._known(header).staging.next, sst_format=self._engine.ssts.format)
 
     def _admit(self, group: GroupId) -> None:
         self._require_room(1)

@@ -14,25 +14,38 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
 from hashlib import sha256
+from itertools import chain
 from typing import Final
 
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
-from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan, SstSpool
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
+from cluster_core.common.versioning.versions import SST_SNAPSHOTS
 from cluster_core.common.wire import UNREADABLE
-from cluster_core.errors import KotobaError, Overloaded, StorageFull, Unavailable, Unreachable
+from cluster_core.errors import (
+    KotobaError,
+    Overloaded,
+    StorageFailed,
+    StorageFull,
+    Unavailable,
+    Unreachable,
+)
 from cluster_core.raft import NotLeading, SnapshotNeeded
 from cluster_core.raft.membership import encode_configuration
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots.channels import Channel
+from cluster_core.replication.snapshots.encoding import Steps, as_files, as_pairs
 from cluster_core.replication.snapshots.messages import (
     Begin,
     Chunk,
@@ -42,7 +55,6 @@ from cluster_core.replication.snapshots.messages import (
     Request,
     decode_position,
     encode,
-    encode_pairs,
 )
 from cluster_core.storage import keys
 
@@ -56,15 +68,19 @@ RETRY_S: Final = 0.2
 BUSY_S: Final = 0.5
 """The delay before a new transfer to a receiver that is busy or out of disk space."""
 
+BUSY_SPACING_S: Final = 0.05
+"""The interval between such attempts at one receiver, however many partitions wait for it."""
+
 RETRY_TIMEOUT_S: Final = 30.0
 """A transfer to a silent receiver is abandoned after this long, because the frozen view and the
 retained log occupy disk space.
 """
 
-PAIRS_PER_TURN: Final = 512
+PAIRS_ONLY_S: Final = 600.0
+"""After an SST file could not be written, this server sends pairs for so long."""
 
 PACED_S_MAX: Final = 2.0
-"""The longest delay of one chunk, well before the receiver takes the transfer for stalled."""
+"""The longest silence of a sender, well before the receiver takes the transfer for stalled."""
 
 LAG_S_MAX: Final = 2.0
 """A voter that has been behind for longer may have failed."""
@@ -85,6 +101,7 @@ class Sender:
         random: Random,
         config: ReplicationConfig,
         cluster_id: str,
+        cluster_version: Callable[[], int],
     ) -> None:
         self._host = host
         self._engine = engine
@@ -93,10 +110,15 @@ class Sender:
         self._random = random
         self._config = config
         self._cluster_id = cluster_id
+        self._cluster_version = cluster_version
+        self._pairs_only_until = 0.0
         self._attempts: dict[tuple[GroupId, ReplicaId], asyncio.Task[None]] = {}
         """The newest running attempt for each receiver."""
         self._views: dict[tuple[GroupId, ReplicaId], _Outgoing] = {}
         """The frozen view of each attempt."""
+        self._busy_queues: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._running: Counter[NodeId] = Counter()
+        """The number of transfers to each server."""
         self.frozen = 0
         """The number of views frozen since startup, one per attempt."""
         self.sent = 0
@@ -140,7 +162,9 @@ class Sender:
             arrived = await self._transfer(replica, target, node)
             self.sent += 1
         except (Overloaded, StorageFull):
-            await asyncio.sleep(BUSY_S)
+            await asyncio.sleep(BUSY_S - BUSY_SPACING_S)
+            async with self._busy_queues[node]:
+                await asyncio.sleep(BUSY_SPACING_S)
         except (KotobaError, NotLeading, *UNREADABLE) as error:
             log.info("no snapshot of %s for %s yet: %s", title_of(replica.group), node, error)
         finally:
@@ -156,16 +180,25 @@ class Sender:
 
     async def _transfer(self, replica: Replica, target: ReplicaId, node: NodeId) -> int:
         """Send one snapshot and return its index. Raises KotobaError or NotLeading."""
+        if self._running[node] >= self._config.snapshots_incoming_max:
+            raise Overloaded(f"{node} would refuse another snapshot")
         outgoing = self._freeze(replica, target, node)
         self._views[replica.group, target] = outgoing
-        await outgoing.run()
+        self._running[node] += 1
+        try:
+            await outgoing.run()
+        finally:
+            self._running[node] -= 1
         return outgoing.header.offer.index
 
     def _freeze(self, replica: Replica, target: ReplicaId, node: NodeId) -> _Outgoing:
         """Take the view, the offer and the configuration in one turn, so that they match."""
         offer = replica.raft.snapshot_offer(target)
         prefix = keys.group_prefix(replica.group)
-        frozen = [self._engine.scan(one, prefix, keys.after(prefix)) for one in (DATA, GATHERED)]
+        frozen = [
+            self._engine.bulk_scan(family, prefix, keys.after(prefix))
+            for family in (DATA, GATHERED)
+        ]
         configuration = encode_configuration(replica.raft.applied_configuration)
         self.frozen += 1
         header = Header(
@@ -175,10 +208,26 @@ class Sender:
             self._random.randbytes(16),
             offer,
         )
-        chunks = _chunks(frozen, self._config.snapshot_chunk_bytes)
+        steps = partial(self._steps, frozen)
         return _Outgoing(
-            replica, header, configuration, chunks, self._channel_to(node), target, self._host.pacer
+            replica, header, configuration, steps, self._channel_to(node), target, self._host.pacer
         )
+
+    def _steps(self, frozen: list[Scan], sst_format: str) -> Steps:
+        """Encode DATA and GATHERED for a receiver that ingests files of ``sst_format``."""
+        bytes_max = self._config.snapshot_chunk_bytes
+        if (
+            sst_format == self._engine.ssts.format
+            and self._cluster_version() >= SST_SNAPSHOTS
+            and now() >= self._pairs_only_until
+        ):
+            try:
+                yield from as_files(self._engine, frozen[0], bytes_max)
+            except StorageFailed as error:
+                log.warning("snapshots are sent without SST files for a while: %s", error)
+                self._pairs_only_until = within(PAIRS_ONLY_S)
+                raise
+        yield from as_pairs(chain(*frozen), bytes_max)
 
 
 class _Outgoing:
@@ -189,7 +238,7 @@ class _Outgoing:
         replica: Replica,
         header: Header,
         configuration: bytes,
-        chunks: Iterator[bytes],
+        steps: Callable[[str], Steps],
         channel: Channel,
         target: ReplicaId,
         pacer: Pacer,
@@ -197,8 +246,8 @@ class _Outgoing:
         self.header = header
         self.arrived_bytes = 0
         self._replica = replica
-        self._configuration = configuration
-        self._chunks = chunks
+        self._begin = Begin(header, configuration)
+        self._steps = steps
         self._channel = channel
         self._target = target
         self._pacer = pacer
@@ -206,30 +255,48 @@ class _Outgoing:
     async def run(self) -> None:
         """Send until the receiver has installed the snapshot, or turns out not to need it."""
         header = self.header
-        if (await self._ask(Begin(header, self._configuration), patient=False)).installed:
+        if (position := await self._ask(self._begin, patient=False)).installed:
             return
         log.debug("group %d: a snapshot at %d leaves", header.offer.group, header.offer.index)
         of_all = sha256()
         number = 0
-        while pairs := await self._next_chunk():
-            checksum = sha256(pairs).digest()
-            of_all.update(checksum)
-            if (await self._ask(Chunk(header, number, checksum, pairs))).installed:
-                return
-            self.arrived_bytes += len(pairs)
-            number += 1
+        with closing(self._steps(position.sst_format)) as steps:
+            while payload := await self._next_payload(steps, keeps_alive=bool(position.sst_format)):
+                checksum = sha256(payload).digest()
+                of_all.update(checksum)
+                if (await self._ask(Chunk(header, number, checksum, payload))).installed:
+                    return
+                self.arrived_bytes += len(payload)
+                number += 1
         finish = Finish(header, number, of_all.digest())
         while not (await self._ask(finish)).installed:  # noqa: ASYNC110 (elsewhere)
             await asyncio.sleep(POLL_S)
 
-    async def _next_chunk(self) -> bytes | None:
-        chunk, until = next(self._chunks, None), within(PACED_S_MAX)
-        while chunk == b"":
-            await give_way()
+    async def _next_payload(self, steps: Steps, *, keeps_alive: bool) -> bytes | None:
+        """Run ``steps`` up to a payload. A receiver that knows no keepalive limits the pacing."""
+        until = within(PACED_S_MAX)
+        while True:
             is_paced = _is_spare(self._replica, self._target)
             async with self._pacer.step("replica_copies", until if is_paced else 0.0):
-                chunk = next(self._chunks, None)
-        return chunk
+                step = next(steps, None)
+            if step is None or (isinstance(step, bytes) and step):
+                return step
+            if not isinstance(step, bytes) and (error := await self._convert(step)):
+                steps.throw(error)
+            if keeps_alive and now() >= until:
+                await self._ask(self._begin)
+                until = within(PACED_S_MAX)
+            await give_way()
+
+    async def _convert(self, spool: SstSpool) -> StorageFailed | None:
+        """Convert ``spool`` while sending keepalives. Returns the error of a failed conversion."""
+        conversion = spawn(_try_converting(spool))
+        try:
+            while not (await asyncio.wait([conversion], timeout=PACED_S_MAX))[0]:
+                await self._ask(self._begin)
+            return conversion.result()
+        finally:
+            conversion.cancel()
 
     async def _ask(self, request: Request, *, patient: bool = True) -> Position:
         """Send one request. With ``patient``, retry while the receiver is unreachable or full.
@@ -254,30 +321,18 @@ class _Outgoing:
             raise NotLeading
 
 
+async def _try_converting(spool: SstSpool) -> StorageFailed | None:
+    try:
+        await spool.convert()
+    except StorageFailed as error:
+        return error
+    return None
+
+
 def _is_spare(leader: Replica, target: ReplicaId) -> bool:
     """True if the group tolerates a failure without ``target``, so that its copy is not urgent."""
-    voters, now = leader.raft.voters, asyncio.get_running_loop().time()
+    voters, moment = leader.raft.voters, now()
     if not leader.is_leader or target in voters or len(voters) < 3:
         return False
     followers = (voter for voter in voters if voter != leader.id)
-    return all(leader.level_since(voter, now) > now - LAG_S_MAX for voter in followers)
-
-
-def _chunks(frozen: list[Scan], bytes_max: int) -> Iterator[bytes]:
-    """Encode a frozen view in chunks that exceed ``bytes_max`` by at most one pair.
-
-    An empty one marks the end of a time slice.
-    """
-    pairs: list[bytes] = []
-    size = 0
-    for scan in frozen:
-        for key, value in scan:
-            pairs += (key, value)
-            size += len(key) + len(value)
-            if size >= bytes_max:
-                yield encode_pairs(pairs)
-                pairs, size = [], 0
-            elif not len(pairs) % (2 * PAIRS_PER_TURN):
-                yield b""
-    if pairs:
-        yield encode_pairs(pairs)
+    return all(leader.level_since(voter, moment) > moment - LAG_S_MAX for voter in followers)

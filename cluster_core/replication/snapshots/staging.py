@@ -7,12 +7,14 @@ For the same reason, **installation** takes many writes. The first sets a marker
 state atomically. From then on the replica is unusable, and only the restartable
 :meth:`Staging.replace` may touch it. The last write removes the marker and the staged chunks.
 Writes become durable in order, so a crash leaves the whole old replica, the whole new one, or the
-marker with everything needed to finish.
+marker with everything needed to finish. SST files bypass that order, so they wait for a sync of
+the marker.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from hashlib import sha256
 from typing import Final
 
@@ -22,16 +24,19 @@ from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import GroupId
-from cluster_core.errors import StorageFailed
+from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.log_store import LogStore
-from cluster_core.replication.snapshots.messages import decode_pairs, is_intact
+from cluster_core.replication.snapshots.messages import LAST_PART, PART, decode_pairs, is_intact
 from cluster_core.storage import keys
 
 __all__ = ["Manifest", "Staging"]
 
 _PAIRS_PER_TURN: Final = 1_000
 _CHECKSUM_BYTES: Final = 32
+_BACKLOG_POLL_S: Final = 0.1
+_BACKLOG_POLLS_MAX: Final = 100
+"""An SST file waits so long for compaction. Too many files in level 0 would stall all writes."""
 
 Write = Callable[[Batch], None]
 Synced = Callable[[], Awaitable[None]]
@@ -122,12 +127,13 @@ class Staging:
         ``log`` is the replica's. Nothing else may use the replica or its log meanwhile.
         """
         prefix = keys.group_prefix(self.group)
-        self._begin_replacing(prefix, keeps_log)
-        for number in range(self.next):
-            batch = self._engine.batch()
-            await self._put_chunk(batch, number, prefix)
-            self._write(batch)
-            await self._synced()
+        await self._begin_replacing(prefix, keeps_log)
+        payloads = map(self._payload, range(self.next))
+        for payload in payloads:
+            if payload.startswith((PART, LAST_PART)):
+                await self._ingest(_file_parts(payload, payloads))
+            else:
+                await self._put_pairs(payload, prefix)
         batch = self._engine.batch()
         if not keeps_log:
             log.replace(batch, self.manifest.offer.index, self.manifest.offer.last_term)
@@ -137,24 +143,46 @@ class Staging:
         self._write(batch)
         await self._synced()
 
-    def _begin_replacing(self, prefix: bytes, keeps_log: bool) -> None:
-        """Set the marker and delete the old state, atomically."""
+    async def _begin_replacing(self, prefix: bytes, keeps_log: bool) -> None:
+        """Set the marker and delete the old state, atomically and durably.
+
+        A new replica has no state, and a range deletion would keep its files from the bottom level.
+        """
         self.manifest = msgspec.structs.replace(self.manifest, replacing=True, keeps_log=keeps_log)
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
         for family in (DATA, GATHERED):
-            batch.delete_range(family, prefix, keys.after(prefix))
+            if self._engine.first(family, prefix, keys.after(prefix)) is not None:
+                batch.delete_range(family, prefix, keys.after(prefix))
         self._write(batch)
+        await self._synced()
 
-    async def _put_chunk(self, batch: Batch, number: int, prefix: bytes) -> None:
-        checksum, encoded = self._chunk(number)
-        if not is_intact(encoded, checksum):
-            raise StorageFailed(f"the disk has changed a staged snapshot of group {self.group}")
+    async def _ingest(self, parts: AsyncIterator[bytes]) -> None:
+        try:
+            for _ in range(_BACKLOG_POLLS_MAX):
+                if not self._engine.has_l0_backlog():
+                    break
+                await asyncio.sleep(_BACKLOG_POLL_S)
+            await self._engine.ssts.ingest(parts)
+        except (StorageFailed, StorageFull):
+            self._write(self._engine.batch())  # the host learns of a stopped store from a write
+            raise
+
+    async def _put_pairs(self, encoded: bytes, prefix: bytes) -> None:
+        batch = self._engine.batch()
         pairs = iter(decode_pairs(encoded))
         async for some in in_slices(zip(pairs, pairs, strict=True), _PAIRS_PER_TURN):
             for key, value in some:
                 assert key.startswith(prefix), "a snapshot holds its own group"
                 batch.put(GATHERED if key[2:3] == keys.GATHERED else DATA, key, value)
+        self._write(batch)
+        await self._synced()
+
+    def _payload(self, number: int) -> bytes:
+        checksum, payload = self._chunk(number)
+        if not is_intact(payload, checksum):
+            raise StorageFailed(f"the disk has changed a staged snapshot of group {self.group}")
+        return payload
 
     def _chunk(self, number: int) -> tuple[bytes, bytes]:
         value = self._engine.get(RAFT, keys.staged_chunk(self.group, number))
@@ -165,3 +193,13 @@ class Staging:
     def _clear(self, batch: Batch) -> None:
         staged = keys.staged(self.group)
         batch.delete_range(RAFT, staged, keys.after(staged))
+
+
+async def _file_parts(payload: bytes, following: Iterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield the parts of the SST file that begins with ``payload``."""
+    while payload.startswith(PART):
+        yield payload[len(PART) :]
+        await give_way()
+        payload = next(following, b"")
+    assert payload.startswith(LAST_PART), "a snapshot holds whole files"
+    yield payload[len(LAST_PART) :]

@@ -61,6 +61,31 @@ def test_a_damaged_block_is_not_read_as_the_end(tmp_path: Path) -> None:
     engine.close()
 
 
+@pytest.mark.parametrize("offset", [10, 10_000])
+def test_a_bulk_scan_reports_a_damaged_block_between_sound_files(tmp_path, offset) -> None:
+    store = RocksEngine(tmp_path, block_cache_bytes=0)  # ingestion would cache the first block
+    ingest(store, records(1, 8_000))
+    with next(tmp_path.glob("*.sst")).open("r+b") as file:
+        ingest(store, records(0))
+        ingest(store, records(2))
+        file.seek(offset)
+        file.write(b"rot")
+    with pytest.raises(StorageFailed, match="a read failed"):
+        list(store.bulk_scan(DATA, b"", b"\xff"))
+    store.close()
+
+
+def test_a_bulk_scan_keeps_its_range_and_its_point_in_time(engine: Engine) -> None:
+    pairs = records(1, 3_000)
+    ingest(engine, records(0) + pairs[:-1] + records(2))
+    whole, sought = (engine.bulk_scan(DATA, *map(keys.group_prefix, (1, 2))) for _ in range(2))
+    ingest(engine, pairs[-1:])
+    assert list(whole) == pairs[:-1]
+    assert next(sought) == pairs[0]
+    sought.seek(pairs[2_000][0])
+    assert list(sought) == pairs[2_000:-1]
+
+
 def test_an_ingested_sst_keeps_its_position_in_the_batch(engine: Engine) -> None:
     first, second, third = records(1, 3)
     before, batch = engine.scan(DATA, b"", b"\xff"), engine.batch()

@@ -26,6 +26,7 @@ from tests.simulation.checks.invariants.journal_completeness import JournalCompl
 from tests.simulation.checks.invariants.leader_append_only import LeaderAppendOnly
 from tests.simulation.checks.invariants.leader_completeness import LeaderCompleteness
 from tests.simulation.checks.invariants.log_matching import LogMatching
+from tests.simulation.checks.invariants.marked_ingestion import MarkedIngestion
 from tests.simulation.checks.invariants.member_lists import MemberLists
 from tests.simulation.checks.invariants.no_lost_write import NoLostWrite
 from tests.simulation.checks.invariants.own_tables import OwnTables
@@ -90,6 +91,7 @@ class Watch:
             ClusterVersions(world),
             OwnTables(),
             RunRetention(),
+            MarkedIngestion(world),
             CacheCoherence(),
             SpanCoherence(),
             self.columns,

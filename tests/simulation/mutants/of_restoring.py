@@ -76,8 +76,8 @@ def keeps_keys_of_an_aborted_load(patch: pytest.MonkeyPatch) -> None:
 
 def omits_staged_keys_from_raft_snapshot(patch: pytest.MonkeyPatch) -> None:
     """A Raft snapshot contains only DATA, not the keys gathered for a load."""
-    chunks = sender._chunks
-    patch.setattr(sender, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
+    steps = sender.Sender._steps
+    patch.setattr(sender.Sender, "_steps", lambda self, views, sst: steps(self, views[:1], sst))
 
 
 def merges_across_terms(patch: pytest.MonkeyPatch) -> None:

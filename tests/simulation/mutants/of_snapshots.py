@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -30,12 +31,25 @@ AREA = "Raft snapshots"
 def replaces_without_a_marker(patch: pytest.MonkeyPatch) -> None:
     """A replica's data is deleted without the marker that resumes the replacement."""
 
-    def unmarked(self: Staging, prefix: bytes, keeps_log: bool) -> None:
+    async def unmarked(self: Staging, prefix: bytes, keeps_log: bool) -> None:
         batch: Batch = self._engine.batch()
         batch.delete_range(DATA, prefix, keys.after(prefix))
         self._write(batch)
+        await self._synced()
 
     patch.setattr(Staging, "_begin_replacing", unmarked)
+
+
+def ingests_before_the_marker_is_durable(patch: pytest.MonkeyPatch) -> None:
+    """The marker is written, but the first SST file does not wait for its sync."""
+    begin = Staging._begin_replacing
+
+    async def unsynced(self: Staging, prefix: bytes, keeps_log: bool) -> None:
+        synced, self._synced = self._synced, partial(asyncio.sleep, 0)
+        await begin(self, prefix, keeps_log)
+        self._synced = synced
+
+    patch.setattr(Staging, "_begin_replacing", unsynced)
 
 
 def installs_an_unverified_snapshot(patch: pytest.MonkeyPatch) -> None:
@@ -80,8 +94,17 @@ MUTANTS = [
         area=AREA,
         rule="a crash during a replacement leaves no partial replica",
         scenario=partial(play_trial, scenario=partial(crash_the_receiver, "half-replaced")),
-        checker="liveness",
-        message="it serves",
+        checker="marked ingestion",
+        first=2,
+        within=5,
+        quick=False,
+    ),
+    Mutant(
+        broken=ingests_before_the_marker_is_durable,
+        area=AREA,
+        rule="an SST file of a snapshot is ingested after the marker is durable",
+        scenario=partial(play_trial, scenario=partial(crash_the_receiver, "half-replaced")),
+        checker="marked ingestion",
         first=2,
         within=5,
         quick=False,

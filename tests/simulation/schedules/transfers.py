@@ -215,19 +215,19 @@ async def crash_the_receiver(stage: str, trial: Trial) -> None:
 
 
 async def damage_a_chunk(trial: Trial) -> None:
-    """A chunk is corrupted in transit twice."""
-    damaged = 0
+    """A property value is corrupted in transit, in each of two transfers."""
+    damaged: set[bytes] = set()
     call = SimTransport.call
 
     async def damaging(
         transport: SimTransport, address: str, method: str, body: bytes, *, timeout: float
     ) -> bytes:
-        nonlocal damaged
-        if method == "snapshot" and damaged < 2:
+        if method == "snapshot" and len(damaged) < 2:
             request = decode_request(body)
-            if isinstance(request, Chunk) and request.number == 3:
-                damaged += 1
-                pairs = request.pairs[:-1] + bytes([request.pairs[-1] ^ 1])
+            is_intact = request.header.transfer not in damaged
+            if is_intact and isinstance(request, Chunk) and b"xxxx" in request.pairs:
+                damaged.add(request.header.transfer)
+                pairs = request.pairs.replace(b"xxxx", b"xxxy", 1)
                 body = encode(msgspec.structs.replace(request, pairs=pairs))
         return await call(transport, address, method, body, timeout=timeout)
 
@@ -235,5 +235,5 @@ async def damage_a_chunk(trial: Trial) -> None:
         patch.setattr(SimTransport, "call", damaging)
         trial.away.start()
         await trial.comes_level()
-    assert damaged == 2
+    assert len(damaged) == 2
     assert trial.installed() == 1

@@ -122,11 +122,11 @@ def run(scenario: Coroutine[Any, Any, None]) -> None:
 def test_chunks_are_accepted_in_order_and_duplicates_are_tolerated() -> None:
     async def scenario() -> None:
         here = Here()
-        assert await here.ask(begin()) == Position(0)
+        assert await here.ask(begin()) == Position(0, sst_format="memory")
         assert await here.ask(chunk(0)) == Position(1)
         assert await here.ask(chunk(0)) == Position(1)
         assert await here.ask(chunk(1)) == Position(2)
-        assert await here.ask(begin()) == Position(2)
+        assert await here.ask(begin()) == Position(2, sst_format="memory")
         with pytest.raises(Conflict, match="missing"):
             await here.ask(chunk(3))
 

@@ -12,7 +12,7 @@ import pytest
 from cluster_core.common.ports import DATA, RAFT, Batch
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.log_store import LogStore
-from cluster_core.replication.snapshots.messages import encode_pairs
+from cluster_core.replication.snapshots.messages import LAST_PART, PART, encode_pairs
 from cluster_core.replication.snapshots.staging import Manifest, Staging
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
@@ -24,9 +24,13 @@ OLD = {keys.group_prefix(GROUP) + b"old%d" % n: b"before" for n in range(3)}
 NEW = {keys.group_prefix(GROUP) + b"new%d" % n: b"after" for n in range(6)}
 FOREIGN = {keys.group_prefix(GROUP + 1) + b"foreign": b"untouched"}
 
+with MemoryEngine().table() as _writer:
+    _writer.add(list(NEW.items())[:4])
+    TABLE = _writer.finish()
 CHUNKS = [
-    encode_pairs([part for pair in list(NEW.items())[start : start + 2] for part in pair])
-    for start in (0, 2, 4)
+    PART + TABLE[:10],
+    LAST_PART + TABLE[10:],
+    encode_pairs([part for pair in list(NEW.items())[4:] for part in pair]),
 ]
 
 

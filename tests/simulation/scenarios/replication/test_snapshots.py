@@ -10,8 +10,11 @@ import pytest
 
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.types import NodeId
-from cluster_core.replication.snapshots import SNAPSHOT
+from cluster_core.errors import StorageFailed, StorageFull
+from cluster_core.replication.snapshots import SNAPSHOT, receiver, sender
 from cluster_core.server.lifecycle import Lifecycle
+from cluster_core.storage import MemoryEngine, memory
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.schedules.steps import set_links, settle
 from tests.simulation.schedules.transfers import (
     CONFIG,
@@ -106,3 +109,65 @@ def test_an_undecodable_receiver_response_ends_one_attempt(
 
     monkeypatch.setattr(Lifecycle, "on_call", garble_one)
     play_trial(1, scenario)
+
+
+def count_ingestions(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    sizes, ingest = [], MemoryEngine._ingest
+    monkeypatch.setattr(
+        MemoryEngine, "_ingest", lambda self, table: sizes.append(len(table)) or ingest(self, table)
+    )
+    return sizes
+
+
+async def catch_up(trial: Trial) -> None:
+    trial.away.start()
+    await trial.comes_level()
+    assert trial.installed() == 1
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("obstacle", ["cluster version", "format", "worker"])
+def test_pairs_are_sent_where_sst_files_cannot_be(monkeypatch, obstacle: str) -> None:
+    async def fail(_spool) -> None:
+        raise StorageFailed("the worker has failed")
+
+    if obstacle == "cluster version":
+        monkeypatch.setattr(sender, "SST_SNAPSHOTS", SPOKEN.newest + 1)
+    elif obstacle == "format":
+        own = property(lambda self: str(id(self._engine)))
+        monkeypatch.setattr(memory._MemoryExchange, "format", own)
+    else:
+        monkeypatch.setattr(memory._MemorySpool, "convert", fail)
+    ingested = count_ingestions(monkeypatch)
+    play_trial(1, catch_up)
+    assert not ingested
+
+
+@pytest.mark.full
+def test_a_transfer_outlasts_a_slow_conversion(monkeypatch) -> None:
+    delays = iter([3.5])
+    monkeypatch.setattr(memory._MemorySpool, "convert", lambda _: asyncio.sleep(next(delays, 0)))
+    monkeypatch.setattr(receiver, "IDLE_S", 1.0)
+    monkeypatch.setattr(sender, "PACED_S_MAX", 0.3)
+    ingested = count_ingestions(monkeypatch)
+
+    async def scenario(trial: Trial) -> None:
+        await catch_up(trial)
+        assert trial.frozen() == 1
+
+    play_trial(1, scenario)
+    assert len(ingested) > 1
+
+
+@pytest.mark.full
+def test_an_installation_resumes_after_the_disk_was_full() -> None:
+    async def scenario(trial: Trial) -> None:
+        trial.away.start()
+        await trial.world.until(trial.replaced, 20, "half replaced", every=0.000_5)
+        trial.away.disk.fail_writes = StorageFull
+        await asyncio.sleep(0.5)
+        assert not trial.installed()
+        trial.away.disk.fail_writes = None
+        await trial.comes_level()
+
+    play_trial(4, scenario)
