@@ -15,6 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from cluster_core.common.release import VERSION
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.prerequisites import missing
 from tests.previous_release import (
@@ -478,4 +479,77 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
             balances = session.run("MATCH (a:Account) RETURN a.id, a.balance").values()
         assert sorted(balances) == [[1, 1], [2, 2], [3, 2], [4, UNRETRIED_ROUNDS * len(addresses)]]
         asyncio.run(assert_no_dangling_relationship(cluster.urls))
+    assert_clean_logs(cluster)
+
+
+@pytest.mark.full
+@pytest.mark.timeout(900)
+def test_releases_exchange_replicas_while_either_end_is_killed(previous_release, tmp_path):
+    """Each release sends pairs to the other. At the new cluster version, SST files are sent."""
+    slow = {"partition_count": 1, "snapshot_bytes_per_s": 1 << 20, "log_level": "debug"}
+    cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS | slow)
+    previous, current = start_from(previous_release, cluster)
+    random_text, written, senders = random.Random(reported_seed()), {}, ("node1", "node2")
+
+    def logged(name, text):
+        return cluster.nodes[name].log.read_text().count(f"group 1: {text}")
+
+    def restart(name, release):
+        cluster.kill(name)
+        cluster.nodes[name].command = release[name]
+        cluster.start(name)
+
+    def write_more_than_a_log_keeps():
+        with Client(*cluster.urls[:2]) as client:
+            for _ in range(100):
+                text = random_text.randbytes(15_000).hex()
+                written[str(client.create_node(["Page"], {"text": text}).cid)] = text
+                time.sleep(0.05)  # a log is kept for a follower that has just responded
+
+    def next_sender(before):
+        def begun():
+            return [name for name in senders if logged(name, "a snapshot at") > before[name]]
+
+        eventually(begun, PATIENCE_S, "a transfer")
+        return begun()[0]
+
+    async def local_texts():
+        async with httpx.AsyncClient(timeout=60, trust_env=False) as http:
+            rows = await local_contents(http, cluster.urls[2])
+        return {cid: row["properties"]["text"] for cid, row in rows.items()}
+
+    def transfer(sending, receiving, *, has_files=False):
+        cluster.wait_settled(PATIENCE_S)
+        cluster.kill("node3")
+        write_more_than_a_log_keeps()
+        installed = logged("node3", "installed")
+        begun = {name: logged(name, "a snapshot at") for name in senders}
+        restart("node3", receiving)
+        sender = next_sender(begun)
+        if has_files:
+            eventually(lambda: any(tmp_path.glob("node*/*.table")), PATIENCE_S, "an SST file")
+        begun = {name: logged(name, "a snapshot at") for name in senders}
+        restart(sender, sending)
+        next_sender(begun)
+        time.sleep(random_text.random())
+        restart("node3", receiving)
+        eventually(lambda: logged("node3", "installed") > installed, PATIENCE_S, "installation")
+        restart("node3", receiving)
+        cluster.wait_ready(PATIENCE_S)
+        cluster.wait_settled(PATIENCE_S)
+        assert asyncio.run(local_texts()) == written
+
+    with cluster:
+        cluster.wait_ready(PATIENCE_S)
+        transfer(previous, current)
+        for name, release in (("node3", previous), ("node1", current), ("node2", current)):
+            restart(name, release)
+        cluster.wait_ready(PATIENCE_S)
+        transfer(current, previous)
+        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+        restart("node3", current)
+        cluster.wait_ready(PATIENCE_S)
+        until_the_version_rises(cluster)
+        transfer(current, current, has_files=True)
+    assert not list(tmp_path.glob("node*/*.table"))
     assert_clean_logs(cluster)
