@@ -10,8 +10,9 @@ it so, and sets a marker. An earlier release keeps no journal, so the marker is 
 may still open the store.
 
 A restore or bulk import begins with an empty partition, and the leader lists the garbage of each
-SST file as it writes it. Whatever adds versions without noting them must clear the marker: a
-snapshot, a salvage, and a load in which an earlier release may take part.
+SST file as it writes it. A snapshot brings the sender's journal and marker with its data. Whatever
+adds versions without noting them must clear the marker: a salvage, and a snapshot or load in which
+an earlier release may take part.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.ports import RAFT, Batch, Engine
+from cluster_core.common.ports import RAFT, Batch, Engine, Scan
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
 from cluster_core.graph.model.records import is_first_version
 from cluster_core.storage import keys
@@ -33,7 +34,9 @@ __all__ = [
     "begin_load",
     "decode_entry",
     "end_load",
+    "freeze",
     "is_complete",
+    "is_journal_key",
     "note_applied",
     "note_file",
     "note_version",
@@ -54,6 +57,17 @@ decode_entry: Final = msgspec.msgpack.Decoder(list[bytes]).decode
 
 def is_complete(engine: Engine, group: GroupId) -> bool:
     return engine.get(RAFT, keys.journal_marker(group)) is not None
+
+
+def freeze(engine: Engine, group: GroupId) -> list[Scan]:
+    """Open scans of the entries and the marker, for a snapshot of the data in the same turn."""
+    prefixes = (keys.table_prefix(group, keys.JOURNAL), keys.journal_marker(group))
+    return [engine.scan(RAFT, prefix, keys.after(prefix)) for prefix in prefixes]
+
+
+def is_journal_key(key: bytes) -> bool:
+    """Return True for a key from :func:`freeze`. No other family has such keys."""
+    return key[2:3] == keys.JOURNAL or key[2:] == keys.JOURNAL_MARKER
 
 
 def note_applied(

@@ -109,7 +109,8 @@ G``. Not replicated.
 """
 JOURNAL: Final = b"J"
 """Raft family: keys that may have garbage from a time on (``replication/gc_journal.py``), ``group ·
-J · timestamp · log index · first key without its group``. Not replicated.
+J · timestamp · log index · first key without its group``. Not replicated, but sent in snapshots, so
+no other family may use the letter.
 """
 JOURNAL_MARKER: Final = b"C"
 """Raft family: present if that journal is complete, ``group · C``. Not replicated."""

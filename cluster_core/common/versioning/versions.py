@@ -31,6 +31,9 @@ CLONES: Final = 13
 RANGE_CHECKS: Final = 13
 """A checkpoint entry names a key range. An older replica would hash its whole group."""
 
+JOURNALED_SNAPSHOTS: Final = 13
+"""A snapshot includes the sender's GC journal, which an older receiver would store as data."""
+
 JOURNALED_LOADS: Final = 13
 """Every replica notes ``Command.garbage`` in its GC journal."""
 

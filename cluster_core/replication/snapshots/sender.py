@@ -30,7 +30,7 @@ from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
-from cluster_core.common.versioning.versions import SST_SNAPSHOTS
+from cluster_core.common.versioning.versions import JOURNALED_SNAPSHOTS, SST_SNAPSHOTS
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (
     KotobaError,
@@ -42,6 +42,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft import NotLeading, SnapshotNeeded
 from cluster_core.raft.membership import encode_configuration
+from cluster_core.replication import gc_journal
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots.channels import Channel
@@ -199,6 +200,8 @@ class Sender:
             self._engine.bulk_scan(family, prefix, keys.after(prefix))
             for family in (DATA, GATHERED)
         ]
+        if self._cluster_version() >= JOURNALED_SNAPSHOTS:
+            frozen += gc_journal.freeze(self._engine, replica.group)
         configuration = encode_configuration(replica.raft.applied_configuration)
         self.frozen += 1
         header = Header(
@@ -214,7 +217,7 @@ class Sender:
         )
 
     def _steps(self, frozen: list[Scan], sst_format: str) -> Steps:
-        """Encode DATA and GATHERED for a receiver that ingests files of ``sst_format``."""
+        """Encode the scans, DATA first, for a receiver that ingests files of ``sst_format``."""
         bytes_max = self._config.snapshot_chunk_bytes
         if (
             sst_format == self._engine.ssts.format

@@ -26,6 +26,7 @@ from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.raft.messages import SnapshotOffer
+from cluster_core.replication.gc_journal import is_journal_key
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import LAST_PART, PART, decode_pairs, is_intact
 from cluster_core.storage import keys
@@ -137,7 +138,7 @@ class Staging:
         batch = self._engine.batch()
         if not keeps_log:
             log.replace(batch, self.manifest.offer.index, self.manifest.offer.last_term)
-        for of_old_state in (keys.collected, keys.journal_marker, keys.distrusted):
+        for of_old_state in (keys.collected, keys.distrusted):
             batch.delete(RAFT, of_old_state(self.group))
         self._clear(batch)
         self._write(batch)
@@ -151,6 +152,7 @@ class Staging:
         self.manifest = msgspec.structs.replace(self.manifest, replacing=True, keeps_log=keeps_log)
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
+        batch.delete(RAFT, keys.journal_marker(self.group))  # the snapshot may bring its own
         for family in (DATA, GATHERED):
             if self._engine.first(family, prefix, keys.after(prefix)) is not None:
                 batch.delete_range(family, prefix, keys.after(prefix))
@@ -174,7 +176,7 @@ class Staging:
         async for some in in_slices(zip(pairs, pairs, strict=True), _PAIRS_PER_TURN):
             for key, value in some:
                 assert key.startswith(prefix), "a snapshot holds its own group"
-                batch.put(GATHERED if key[2:3] == keys.GATHERED else DATA, key, value)
+                batch.put(_family_of(key), key, value)
         self._write(batch)
         await self._synced()
 
@@ -203,3 +205,9 @@ async def _file_parts(payload: bytes, following: Iterator[bytes]) -> AsyncIterat
         payload = next(following, b"")
     assert payload.startswith(LAST_PART), "a snapshot holds whole files"
     yield payload[len(LAST_PART) :]
+
+
+def _family_of(key: bytes) -> int:
+    if is_journal_key(key):
+        return RAFT
+    return GATHERED if key[2:3] == keys.GATHERED else DATA

@@ -43,6 +43,12 @@ def trusts_journal_after_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Staging, "_clear", marking)
 
 
+def sends_only_the_journal_marker(patch: pytest.MonkeyPatch) -> None:
+    """A snapshot says that its journal is complete, and lacks the entries."""
+    freeze = gc_journal.freeze
+    patch.setattr(gc_journal, "freeze", lambda engine, group: freeze(engine, group)[1:])
+
+
 def trusts_journal_after_a_load(patch: pytest.MonkeyPatch) -> None:
     """The journal stays marked as complete, although SST files have bypassed it."""
     patch.setattr(gc_journal, "end_load", lambda *_: None)
@@ -65,11 +71,16 @@ MUTANTS = [
     )
     for broken, rule, schedule in (
         (journals_only_entities, "the journal names keys of every table", garbage.garbage_by_log),
-        (forgets_future_garbage, "a full pass completes the journal", garbage.garbage_by_snapshot),
+        (
+            forgets_future_garbage,
+            "a full pass completes the journal",
+            garbage.garbage_by_older_snapshot,
+        ),
+        (sends_only_the_journal_marker, "a snapshot has the journal", garbage.garbage_by_snapshot),
         (
             trusts_journal_after_a_snapshot,
-            "a full pass follows a snapshot",
-            garbage.garbage_by_snapshot,
+            "a full pass follows an earlier release's snapshot",
+            garbage.garbage_by_older_snapshot,
         ),
         (
             trusts_journal_after_a_load,

@@ -11,6 +11,7 @@ import pytest
 from cluster_core.common.ports import DATA
 from cluster_core.jobs.ingest import partitions
 from cluster_core.replication import gc_journal
+from cluster_core.replication.snapshots import sender
 from cluster_core.storage import keys
 from tests.cluster_core.replication.retained import kept_pairs
 from tests.simulation.checks.watch import Watch
@@ -26,6 +27,7 @@ __all__ = [
     "garbage_by_load",
     "garbage_by_log",
     "garbage_by_older_load",
+    "garbage_by_older_snapshot",
     "garbage_by_snapshot",
 ]
 
@@ -99,6 +101,13 @@ async def garbage_by_snapshot(world: World) -> None:
         await cypher(world.nodes[0], f"MATCH (n:N) SET n.round = {round_}")
     await settle(world)
     await _end(world, watch)
+
+
+async def garbage_by_older_snapshot(world: World) -> None:
+    """An earlier release sends the data without its journal."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sender, "JOURNALED_SNAPSHOTS", 1_000)
+        await garbage_by_snapshot(world)
 
 
 async def garbage_by_load(world: World) -> None:

@@ -42,11 +42,22 @@ async def populate(world: World) -> None:
     await asyncio.sleep(RETENTION_S + 2)
 
 
-@pytest.mark.parametrize(
-    "way", ["log", "snapshot", "load", pytest.param("older_load", marks=pytest.mark.full)]
-)
+@pytest.mark.parametrize("way", ["log", "snapshot", "load"])
 def test_no_garbage_is_left(way: str) -> None:
     play(1, getattr(garbage, f"garbage_by_{way}"), config=CONFIG)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("way", ["snapshot", "load"])
+def test_no_garbage_from_an_earlier_release_is_left(way: str) -> None:
+    play(1, getattr(garbage, f"garbage_by_older_{way}"), config=CONFIG)
+
+
+@pytest.mark.full
+def test_no_full_pass_follows_a_snapshot(examined) -> None:
+    play(1, garbage.garbage_by_snapshot, config=CONFIG)
+    assert sum(pairs for is_full, pairs, _ in examined if not is_full) > 0
+    assert sum(pairs for is_full, pairs, _ in examined if is_full) == 0
 
 
 def test_collection_reads_only_what_has_changed_also_after_a_restart(examined) -> None:
