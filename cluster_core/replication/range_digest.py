@@ -11,13 +11,14 @@ newest version.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Iterator
 from hashlib import sha256
 from itertools import accumulate
 from typing import Final
 
 import msgspec
 
-from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.ports import DATA, Engine, Scan
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.replication.mvcc_gc import RetainedVersionFilter
 from cluster_core.storage import keys
@@ -33,6 +34,9 @@ FILTER_S: Final = 1e-6
 """The cost of reading a pair, of hashing a byte, and of filtering a pair on its own. Work is
 estimated, not timed, so that all replicas keep the same pace.
 """
+
+RUN_PAIRS: Final = 128
+"""Runs are short, since one key with history sends its whole run through the filter."""
 
 _Pairs = list[tuple[bytes, bytes]]
 
@@ -62,7 +66,7 @@ class RangeDigest:
         wanted = _Range(b"", 0) if self._is_whole else _decode(entry)
         prefix = keys.group_prefix(group)
         self._room, self._end = wanted.size, keys.after(prefix)
-        self._scan = engine.scan(DATA, prefix + wanted.begin, self._end)
+        self._runs = _runs(engine.bulk_scan(DATA, prefix + wanted.begin, self._end))
         self._filter = RetainedVersionFilter(engine, group, horizon)
         self._hash = sha256()
 
@@ -71,7 +75,7 @@ class RangeDigest:
 
     def step(self) -> float:
         """Hash the next run of pairs. Returns its cost in seconds, or 0 at the end."""
-        if self.rest or not (pairs := self._scan.fetch()):
+        if self.rest or not (pairs := next(self._runs, None)):
             return 0.0
         cost_s = PAIR_S * len(pairs)
         if not self._filter.accept_run(pairs):
@@ -91,6 +95,12 @@ class RangeDigest:
             self.rest = self._end[keys.GROUP_BYTES :]
             return _packed([pair for pair in pairs if pair[0] < self._end])
         return encoded
+
+
+def _runs(scan: Scan) -> Iterator[_Pairs]:
+    while pairs := scan.fetch():
+        for start in range(0, len(pairs), RUN_PAIRS):
+            yield pairs[start : start + RUN_PAIRS]
 
 
 def _after_versions(key: bytes) -> bytes:
