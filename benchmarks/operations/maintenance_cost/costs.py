@@ -2,7 +2,8 @@
 
 CPU time is that of the servers, their workers and the ``kotoba`` command. It counts until they are
 idle, so it includes the compactions that the step causes. Work that a timer starts later, such as
-saving a search index, counts for a later step. Memory and disk are sampled.
+saving a search index, counts for a later step. Memory and disk are sampled. So is the CPU probe,
+because the speed of a machine changes over hours.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Final
 
 import msgspec
 
+from benchmarks.harness.cpu_probe import time_loop
 from benchmarks.harness.usage import PROC, file_sizes
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
@@ -39,6 +41,8 @@ class Cost(msgspec.Struct):
     peak_disk_mib: float = 0
     disk_mib: float = 0
     """The first server's folder after the step."""
+    probes: int = 0
+    probes_cpu_s: float = 0
 
 
 class Journal(msgspec.Struct):
@@ -108,6 +112,8 @@ class Meter:
                 cost.server_mib = max(cost.server_mib, mib)
             else:
                 cost.command_mib = max(cost.command_mib, mib)
+        cost.probes += 1
+        cost.probes_cpu_s += time_loop().cpu_s
         cost.cpu_s = _cpu_s() - self._cpu_before
         cost.disk_mib = sum(file_sizes(self._cluster.folder / "node1").values()) / (1 << 20)
         cost.peak_disk_mib = max(cost.peak_disk_mib, cost.disk_mib)

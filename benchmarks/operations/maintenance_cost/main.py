@@ -43,7 +43,8 @@ def _run(folder: Path, journal: Journal, pending: list[str]) -> None:
 
 
 def _row(title: str, cost: Cost) -> str:
-    times = cost.seconds, cost.cpu_s, 1e6 * cost.cpu_s / cost.rows
+    probe_ms = 1e3 * cost.probes_cpu_s / cost.probes
+    times = cost.seconds, cost.cpu_s, 1e6 * cost.cpu_s / cost.rows, probe_ms
     sizes = cost.server_mib, cost.command_mib, cost.peak_disk_mib, cost.disk_mib
     cells = *(f"{time:,.2f}" for time in times), *(f"{size:,.0f}" for size in sizes)
     return f"| {title} | {cost.rows:,} | {' | '.join(cells)} |"
@@ -52,10 +53,10 @@ def _row(title: str, cost: Cost) -> str:
 def report(journal: Journal) -> Iterator[str]:
     """Yield the results as Markdown."""
     yield (
-        "| Step | Rows | Seconds | CPU, s | CPU for a row, µs "
+        "| Step | Rows | Seconds | CPU, s | CPU for a row, µs | CPU probe, ms "
         "| Server, MiB | Command, MiB | Disk at its peak, MiB | Disk afterwards |"
     )
-    yield "| --- |" + 8 * " ---: |"
+    yield "| --- |" + 9 * " ---: |"
     yield from (
         _row(STEPS[name][0], journal.costs[name]) for name in filter(journal.has_ended, STEPS)
     )
