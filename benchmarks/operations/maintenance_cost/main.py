@@ -71,7 +71,7 @@ def main(
     ] = None,
     skip: Annotated[str, typer.Option(help=f"With commas, of: {', '.join(STEPS)}.")] = "",
 ) -> None:
-    """Import, index, query, change, back up, export and restore a graph. Then add servers."""
+    """Import, index, query, change, export, back up and restore a graph. Then add servers."""
     skipped = set(filter(None, skip.split(",")))
     if unknown := skipped - STEPS.keys():
         raise typer.BadParameter(f"there is no step {min(unknown)}")

@@ -126,14 +126,6 @@ class Run:
         _expect(self._rows("MATCH (h:Hub) RETURN h") + self._rows(_COUNTS), [self._counts()])
         return self._tables["IN"].count
 
-    def backup(self) -> int:
-        self.server.command("backup", str(self._backups), "--share=1")
-        return self._size()
-
-    def verify(self) -> int:
-        self.server.command("verify", str(self._backups))
-        return self._size()
-
     def export(self) -> int:
         folder = self._folder / "export"
         shutil.rmtree(folder, ignore_errors=True)
@@ -145,6 +137,14 @@ class Run:
             table = self._tables[name]
             _expect([_count_and_sum(path, key)], [[count, table.total(table.columns[key])]])
         shutil.rmtree(folder)
+        return self._size()
+
+    def backup(self) -> int:
+        self.server.command("backup", str(self._backups), "--share=1")
+        return self._size()
+
+    def verify(self) -> int:
+        self.server.command("verify", str(self._backups))
         return self._size()
 
     def restore(self) -> int:
@@ -215,9 +215,9 @@ STEPS: Final[dict[str, tuple[str, Callable[[Run], int]]]] = {
     "restart": ("A restart, until a join has answered", Run.restart),
     "page-rank": ("PageRank of the whole graph", Run.page_rank),
     "hub": ("Deleting a hub", Run.hub),
+    "export": ("Export to Parquet", Run.export),
     "backup": ("Backup with `--share=1`", Run.backup),
     "verify": ("`kotoba verify`", Run.verify),
-    "export": ("Export to Parquet", Run.export),
     "restore": ("Restore as a second database, with its column cache", Run.restore),
     "grow": ("Growing from one server to three", Run.grow),
     "replace": ("Replacing a dead server of three", Run.replace),
