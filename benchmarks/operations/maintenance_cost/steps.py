@@ -19,7 +19,7 @@ from kotoba_client import Client
 __all__ = ["STEPS", "Run"]
 
 _LONG_S: Final = 3_600
-"""The timeout of schema changes and algorithms. Other statements have the server's default."""
+"""The timeout of statements whose work grows with the graph. Others have the server's default."""
 _SAMPLES: Final = 300
 _UPDATES_MAX: Final = 90_000
 _COUNTS: Final = "RETURN COUNT { MATCH (n) }, COUNT { MATCH ()-[r]->() }"
@@ -72,7 +72,7 @@ class Run:
         scans = ("(x:Purchase)", "Purchase", "cents"), ("()-[x:REVIEWED]->()", "REVIEWED", "stars")
         for pattern, name, key in scans:
             table = self._tables[name]
-            found = self._rows(f"MATCH {pattern} RETURN count(*), sum(x.{key})")
+            found = self._long(f"MATCH {pattern} RETURN count(*), sum(x.{key})")
             _expect(found, [[table.count, table.total(table.columns[key])]])
         return sum(self._tables[name].count for _, name, _ in scans)
 
@@ -92,7 +92,7 @@ class Run:
             matches = born(placed.columns["source"](purchases)) < day(purchases) + 1500
             return included.columns["quantity"](rows[matches])
 
-        _expect(self._rows(text), [[included.total(quantities)]])
+        _expect(self._long(text), [[included.total(quantities)]])
         return placed.count + included.count
 
     def writes(self) -> int:
@@ -209,7 +209,9 @@ STEPS: Final[dict[str, tuple[str, Callable[[Run], int]]]] = {
     "keys": ("Reads by key", Run.keys),
     "hops": ("Reads of two hops", Run.hops),
     "scans": ("The first scans of two properties", Run.scans),
+    "warm-scans": ("The same scans again", Run.scans),
     "join": ("The first join", Run.join),
+    "warm-join": ("The same join again", Run.join),
     "writes": ("Writes of a relationship", Run.writes),
     "update": ("`SET`, `IN TRANSACTIONS`", Run.update),
     "restart": ("A restart, until a join has answered", Run.restart),
