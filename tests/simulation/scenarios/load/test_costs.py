@@ -47,6 +47,9 @@ ON_SIX_SERVERS: Final = {
     "one counter": {},
 }
 
+MIX: Final = {"rounds": 0.17, "frames": 5.3, "entries": 0.47, "syncs": 1.4, "calls": 1_575}
+"""The calls of release 0.6.0, and its other counts plus about 5 % for the order of events."""
+
 
 @pytest.mark.parametrize(
     ("servers", "budgets"),
@@ -66,3 +69,10 @@ def test_small_transactions_stay_within_their_budgets(servers, budgets) -> None:
             if getattr(costs, field) > limit + (SYNCS_NOISE if field == "syncs" else 0)
         ]
     assert not overruns, "\n".join(overruns)
+
+
+@pytest.mark.full
+def test_a_mix_of_reads_and_writes_stays_within_its_budget() -> None:
+    """Only reads among writes pay for rounds with holds, and for advancing the column cache."""
+    costs = measure(["mix"], Setup(transactions=400))["mix"]._asdict()
+    assert not {field: costs[field] for field, limit in MIX.items() if costs[field] > limit}
