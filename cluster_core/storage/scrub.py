@@ -84,7 +84,8 @@ class Scrubber:
                 return
             work, self._work = self._work, None
             work.result()
-        is_scrub_due = self._scrub.bytes_per_s > 0 and now >= self._pass_at
+        has_work = now >= self._pass_at or self._inventory.has_unverified
+        is_scrub_due = self._scrub.bytes_per_s > 0 and has_work
         logs = None
         if now >= self._record_at:
             self._record_at = now + RECORD_EVERY_S
@@ -112,7 +113,8 @@ class Scrubber:
         if logs is not None:
             self._refresh(logs)
         if is_scrub_due:
-            self._scrub_files(now)
+            if now >= self._pass_at:
+                self._scrub_files(now)
             if self._inventory.has_unverified:
                 self._read_blocks()
 
@@ -144,8 +146,7 @@ class Scrubber:
             size = next(self._pass, None)
             if size is None:
                 self._pass = None
-                if not self._inventory.has_unverified:
-                    self._pass_at = now + self._scrub.pause_s
+                self._pass_at = now + self._scrub.pause_s
                 return
             self._allowance -= size
             self._scrub.verified_bytes += size

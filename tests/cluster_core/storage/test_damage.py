@@ -308,7 +308,11 @@ def test_a_zeroed_current_file_is_found_in_a_running_store(tmp_path):
     engine.close()
 
 
-async def test_the_scrub_keeps_to_its_rate_and_pauses_between_passes(tmp_path):
+@pytest.mark.parametrize("has_unverified", [False, True])
+async def test_the_scrub_keeps_to_its_rate_and_pauses_between_passes(
+    tmp_path, monkeypatch, has_unverified
+):
+    monkeypatch.setattr("cluster_core.storage.scrub._KEYS_PER_STEP", 1)
     scrub = Scrub(bytes_per_s=1 << 20, pause_s=100)
     engine = RocksEngine(tmp_path, scrub=scrub)
     batch = engine.batch()
@@ -316,12 +320,14 @@ async def test_the_scrub_keeps_to_its_rate_and_pauses_between_passes(tmp_path):
         batch.put(DATA, b"%d" % number, os.urandom(100_000))
     engine.write(batch)
     engine.flush()
+    engine._scrubber._inventory.has_unverified = has_unverified
     verified = []
     for second in range(130):
         engine._scrubber.step(second)
         if engine._scrubber._work is not None:
             engine._scrubber._work.result()
         verified.append(scrub.verified_bytes)
+    assert not engine._scrubber._inventory.has_unverified  # the pause does not delay that check
     engine.close()
     assert all(size <= (second + 2) << 20 for second, size in enumerate(verified))
     assert 10_000_000 < verified[15] == verified[100] < 11_000_000 < verified[129]
