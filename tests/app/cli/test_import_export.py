@@ -198,7 +198,7 @@ def test_a_full_state_disk_is_a_one_line_error_and_the_import_resumes(
     with monkeypatch.context() as broken:
         broken.setattr(Chunks, "finish", full)
         assert kotoba(node, "import", f"--nodes={people}") == 1
-    assert "disk is full; run the same command to resume" in capsys.readouterr().err
+    assert "full; free some space there, and run the same command" in capsys.readouterr().err
     assert kotoba(node, "import", f"--nodes={people}") == 0
     assert len(node.entities) == 3
 
