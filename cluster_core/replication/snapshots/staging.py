@@ -153,9 +153,9 @@ class Staging:
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
         batch.delete(RAFT, keys.journal_marker(self.group))  # the snapshot may bring its own
-        for family in (DATA, GATHERED):
-            if self._engine.first(family, prefix, keys.after(prefix)) is not None:
-                batch.delete_range(family, prefix, keys.after(prefix))
+        batch.delete_range(GATHERED, prefix, keys.after(prefix))  # even if empty: it ends a load
+        if self._engine.first(DATA, prefix, keys.after(prefix)) is not None:
+            batch.delete_range(DATA, prefix, keys.after(prefix))
         self._write(batch)
         await self._synced()
 

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import random
-from contextlib import suppress
+from contextlib import closing, suppress
 from hashlib import sha256
 
 import pytest
 
-from cluster_core.common.ports import DATA, RAFT, Batch
+from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import LAST_PART, PART, encode_pairs
 from cluster_core.replication.snapshots.staging import Manifest, Staging
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
+from cluster_core.storage.rocks import RocksEngine
 
 GROUP = 3
 OFFER = SnapshotOffer(GROUP, 1, 2, 7, 40, 6)
@@ -118,6 +119,19 @@ def test_the_staged_snapshot_replaces_the_replica_without_leftovers() -> None:
     stage(staging)
     asyncio.run(staging.replace(node.log()))
     assert is_new(node)
+
+
+def test_a_snapshot_ends_a_load_that_has_dropped_all_its_runs(tmp_path) -> None:
+    with closing(RocksEngine(tmp_path)) as engine:
+        batch, runs = engine.batch(), keys.table_prefix(GROUP, keys.GATHERED)
+        batch.put_all(GATHERED, [runs + keys.ENTITY], [b"run"])
+        batch.delete_range(GATHERED, runs, keys.after(runs))
+        engine.write(batch)
+        assert engine._compaction.is_loading
+        staging = Staging(engine, engine.write, engine.sync, Manifest(b"transfer", OFFER, b""))
+        staging.begin()
+        asyncio.run(staging.replace(LogStore(engine, GROUP)))
+        assert not engine._compaction.is_loading
 
 
 def test_staging_progress_survives_a_restart() -> None:
