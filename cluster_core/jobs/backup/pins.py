@@ -74,6 +74,11 @@ PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
 OF_BACKUPS: Final = "backup-"
 """The name prefix of pins owned by backup jobs."""
 
+_OPTIONAL: Final = ("export-", "column-cache-")
+"""The name prefixes of pins whose owners go on without them. These count towards a limit of their
+own, so that they never displace the pin of a clone, a standby or a user.
+"""
+
 _TABLE: Final = b"pins"
 
 
@@ -398,6 +403,12 @@ def _table_in(value: bytes | None) -> PinTable:
     return PinTable() if value is None else _decode_table(value)
 
 
+def _count_like(name: str, table: PinTable) -> int:
+    """Count the pins that share a limit with the pin ``name``."""
+    limited = (other for other in table.pins if not other.startswith(OF_BACKUPS))
+    return sum(other.startswith(_OPTIONAL) == name.startswith(_OPTIONAL) for other in limited)
+
+
 def _granted(wish: _PinRequest, table: PinTable, now: Timestamp) -> Pin:
     timestamp = now if wish.timestamp is None else wish.timestamp
     before = table.pins.get(wish.name)
@@ -406,6 +417,6 @@ def _granted(wish: _PinRequest, table: PinTable, now: Timestamp) -> Pin:
     if before is not None and timestamp < before.timestamp:
         why = f"must not be below {format_timestamp(before.timestamp)}: a pin only moves forward"
         raise invalid([{"where": "timestamp", "why": why}])
-    if before is None and sum(not name.startswith(OF_BACKUPS) for name in table.pins) >= PINS_MAX:
+    if before is None and _count_like(wish.name, table) >= PINS_MAX:
         raise TooLarge(f"there may be at most {PINS_MAX} pins; remove some", limit=PINS_MAX)
     return Pin(timestamp, now + (wish.lease_ms << COUNTER_BITS))

@@ -243,11 +243,14 @@ async def all_is_bounded(world: World) -> None:
     for number in range(JOBS_MAX):
         await node.ask(partial(KotobaCluster.back_up, target=f"/backups/{number}"))
     for number in range(PINS_MAX):
-        await node.ask(partial(KotobaCluster.put_pin, name=str(number)))
+        optional = f"export-{number}" if number % 2 else f"column-cache-{number}"
+        for name in (optional, str(number)):
+            await node.ask(partial(KotobaCluster.put_pin, name=name))
     with pytest.raises(TooLarge):
         await node.ask(lambda cluster: cluster.back_up("/backups/more"))
-    with pytest.raises(TooLarge):
-        await node.ask(lambda cluster: cluster.put_pin("more"))
+    for name in ("more", "export-more"):
+        with pytest.raises(TooLarge):
+            await node.ask(partial(KotobaCluster.put_pin, name=name))
 
 
 @pytest.mark.slow
