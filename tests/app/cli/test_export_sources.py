@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import random
 from unittest.mock import patch
 
 import pytest
 import pytest_asyncio
 
+from cluster_core.errors import NoLeader, StorageFull, TooLarge
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.jobs.archive import record_pages
 from kotoba_client import AsyncClient
@@ -51,6 +53,7 @@ def export(server, tmp_path, monkeypatch):
     """Yield a function that gives the exported tables, and whether records were their source."""
     monkeypatch.setenv("KOTOBA_PASSWORD", PASSWORD)
     monkeypatch.setattr(record_pages, "PAGE_BYTES", 1)
+    monkeypatch.setattr(snapshot, "_UNPINNED_S", 0)
 
     async def export(user, *options, suffix="csv", database="neo4j", status=0):
         paths = [tmp_path / f"{kind}.{suffix}" for kind in ("nodes", "edges")]
@@ -113,6 +116,23 @@ async def test_the_snapshot_is_pinned_and_renewed_until_the_end(
     assert {pin.timestamp for pin in pins} == {json.loads(capsys.readouterr().err)["timestamp"]}
     assert len(pins) > cluster.config.partition_count
     assert await cluster.pins() == []
+
+
+@pytest.mark.full
+async def test_a_short_export_asks_for_no_pin(export, monkeypatch):
+    monkeypatch.setattr(snapshot, "_UNPINNED_S", math.inf)
+    with patch.object(snapshot.Snapshot, "_request_pin") as request_pin:
+        await export("root")
+    request_pin.assert_not_called()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("error", [TooLarge, StorageFull, NoLeader])
+async def test_an_export_goes_on_without_its_pin(server, export, monkeypatch, error):
+    expected, _ = await export("root")
+    monkeypatch.setattr(snapshot, "_OPTIONAL_S", 1.0)
+    with patch.object(server[0].node.backups.pins, "put", side_effect=error("refused")):
+        assert (await export("root"))[0] == expected
 
 
 @pytest.mark.full

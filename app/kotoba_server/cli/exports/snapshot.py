@@ -8,7 +8,6 @@ timestamp, so both sources see the same writes and need the same read privilege.
 from __future__ import annotations
 
 import asyncio
-import math
 import secrets
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -29,6 +28,8 @@ __all__ = ["TIMEOUT_MS", "Page", "Snapshot", "home_of"]
 PAGE_ROWS: Final = 2_000
 TIMEOUT_MS: Final = 60_000
 
+_UNPINNED_S: Final = 10.0
+"""A shorter export takes no pin, which costs two log entries in each partition of all databases."""
 _PIN_LEASE_S: Final = 900
 _PIN_EVERY_S: Final = 60.0
 _OPTIONAL_S: Final = 5.0
@@ -43,13 +44,14 @@ class Page(NamedTuple):
 
 
 class Snapshot:
-    """Reads at ``as_of``, or at the present. It pins that history until :meth:`aclose`."""
+    """Reads at ``as_of``, or at the present. A long read pins that history until :meth:`aclose`."""
 
     def __init__(self, api: Api, as_of: str | None) -> None:
         self.timestamp = as_of
         self._api = api
         self._pin = f"/v1/pins/export-{secrets.token_hex(8)}"
-        self._pinned_at = -math.inf
+        self._pin_due_at = time.monotonic() + _UNPINNED_S
+        self._has_requested_pin = False
         self._may_pin = True
 
     async def entities(self, kind: str) -> AsyncIterator[Page]:
@@ -88,7 +90,7 @@ class Snapshot:
         )
 
     async def aclose(self) -> None:
-        if self._pinned_at > -math.inf:
+        if self._has_requested_pin:
             await self._request_pin("DELETE", None)
 
     async def _query(self, query: dict[str, Any]) -> Any:
@@ -134,8 +136,8 @@ class Snapshot:
         return decode_record_page(response.content), response.headers.get("kotoba-cursor")
 
     async def _renew_pin(self) -> None:
-        if time.monotonic() - self._pinned_at >= _PIN_EVERY_S:
-            self._pinned_at = time.monotonic()
+        if time.monotonic() >= self._pin_due_at:
+            self._pin_due_at, self._has_requested_pin = time.monotonic() + _PIN_EVERY_S, True
             await self._request_pin("PUT", {"timestamp": self.timestamp, "lease_s": _PIN_LEASE_S})
 
     async def _request_pin(self, method: str, body: object) -> None:
