@@ -380,10 +380,6 @@ class CacheAccess(Protocol):
         """Return True if it should try the cache, with the transaction's changes laid over it."""
         ...
 
-    def build_refusal(self) -> Exception | None:
-        """Return a retryable error if :meth:`columns` last gave up on a build of the cache."""
-        ...
-
     def renew_scan_budget(self) -> None:
         """Stop counting the entries read so far against the limit, before a read starts again."""
         ...

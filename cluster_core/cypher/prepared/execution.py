@@ -158,12 +158,6 @@ class Execution(Struct):
         except CypherError as error:
             error.offset = error.offset and self.query.own_offset(error.offset)
             raise
-        except TooLarge as error:
-            if error.extra.get("name") == "query_scanned_max" and (
-                refusal := run.store.build_refusal()
-            ):
-                raise refusal from error
-            raise
         except NoRoom as error:
             if run.view is None or not run.view.is_streaming:
                 raise

@@ -328,6 +328,12 @@ class Activity:
         """Return True if it has had effects that a rollback does not undo."""
         return bool(self.committed_changes or self.graph_additions or self.journal)
 
+    @property
+    def rolls_back_fully(self) -> bool:
+        """True if it involves no batches, and has changed no named graph."""
+        has_batches = self._outer or self.batches or self.committed_batches
+        return not (has_batches or self._has_lasting_effects())
+
     def _is_repeatable(self) -> bool:
         uses_only_data = self.privileges <= _ON_DATA
         return uses_only_data and not (self._outer or self._has_lasting_effects())
@@ -365,7 +371,7 @@ class Activity:
             return self.error()
         if self._is_stalled is not None and self._is_stalled():
             return NoLeader("not every partition has a leader; nothing was executed")
-        if self.timeout_refusal is None or self.batches or self.committed_batches:
+        if self.timeout_refusal is None:
             return timed_out()
         return self.timeout_refusal() or timed_out()
 

@@ -50,6 +50,7 @@ from cluster_core.errors import (
     RequestError,
     RetryError,
     Terminated,
+    TooLarge,
 )
 from cluster_core.graph.evaluation.conflict_causes import changed
 from cluster_core.graph.model.values import invalid
@@ -154,6 +155,10 @@ async def execute(
             )
     except CypherError as error:
         raise error.locate(statement.text) from None
+    except TooLarge as error:
+        if error.extra.get("name") == "query_scanned_max" and (refusal := store.build_refusal()):
+            raise refusal from error
+        raise
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         if statement.unsupported:
             raise invalid(list(statement.unsupported)) from error

@@ -132,7 +132,6 @@ class CachedStore:
 
     wants_columns = _forwarded(Store.wants_columns)
     wants_overlay = _forwarded(Store.wants_overlay)
-    build_refusal = _forwarded(Store.build_refusal)
     renew_scan_budget = _forwarded(Store.renew_scan_budget)
     wants_cached_prefix = _forwarded(Store.wants_cached_prefix)
     cache_statistics = _forwarded(Store.cache_statistics)

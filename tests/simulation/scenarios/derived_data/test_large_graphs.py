@@ -35,6 +35,7 @@ HUBS = replace(
 )
 WITHOUT_CACHE = replace(IDLE.storage, column_cache_bytes_max=0)
 PROGRESS = r"\d+ % done, about \d+ (s|min) left"
+NESTED_SCAN = "CALL apoc.cypher.run('MATCH (a) RETURN sum(a.n) AS n', {}) YIELD value"
 EDGES = "MATCH ()-[e]->() RETURN e.n"
 
 
@@ -224,6 +225,41 @@ def test_a_scan_beyond_its_limit_is_not_retryable_without_a_cache():
 
     limits = LimitConfig(query_scanned_max=50)
     play(0, scenario, nodes=1, config=replace(IDLE, storage=WITHOUT_CACHE, limits=limits))
+
+
+def play_beside_a_build(monkeypatch, check):
+    async def scenario(world):
+        await settle(world)
+        (node,) = world.nodes
+        await cypher(node, "UNWIND range(1, 2000) AS n CREATE ({n: n})")
+        slow_builds(monkeypatch, 4)
+        await check(node)
+
+    limits = LimitConfig(query_scanned_max=1_000)
+    play(0, scenario, nodes=1, config=replace(IDLE, partition_count=1, limits=limits))
+
+
+@pytest.mark.full
+def test_a_batch_beyond_the_scan_limit_is_skipped_during_a_build(monkeypatch):
+    async def check(node):
+        result = await cypher(
+            node,
+            f"CALL () {{ {NESTED_SCAN} CREATE (:Sum) }} IN TRANSACTIONS ON ERROR CONTINUE "
+            "REPORT STATUS AS status RETURN status.errorMessage",
+        )
+        assert "query_scanned_max" in result.rows[0][0]
+
+    play_beside_a_build(monkeypatch, check)
+
+
+@pytest.mark.full
+def test_a_scan_after_a_committed_batch_is_not_retryable_during_a_build(monkeypatch):
+    async def check(node):
+        batched = "CALL apoc.periodic.iterate('RETURN 1 AS n', 'CREATE (:Done)', {}) YIELD total"
+        with pytest.raises(TooLarge, match="1 of its transactions"):
+            await cypher(node, f"{batched} {NESTED_SCAN} RETURN value")
+
+    play_beside_a_build(monkeypatch, check)
 
 
 def test_a_long_scan_that_times_out_during_a_build_is_retryable(monkeypatch):

@@ -101,6 +101,9 @@ class StoreCacheAccess(StoreReads):
         return self.changes.is_masked and bool(self.changes.touched)
 
     def build_refusal(self) -> Unavailable | None:
+        """Return a retryable error if :meth:`columns` gave up on a build, and a retry is safe."""
+        if self.has_side_effects or (self.activity and not self.activity.rolls_back_fully):
+            return None
         cache = self._context.columns
         status = cache.build_status if cache.latest is None else "100 % done"
         if not self._has_missed_build or status is None:
@@ -111,7 +114,7 @@ class StoreCacheAccess(StoreReads):
         )
 
     def _timeout_refusal(self) -> Unavailable | None:
-        is_read = self.snapshot_reader.read_tracker is None and not self.has_side_effects
+        is_read = self.snapshot_reader.read_tracker is None
         return self.build_refusal() if is_read and self._context.columns.is_build_long else None
 
     def _may_be_refused(self, cost: float) -> bool:
