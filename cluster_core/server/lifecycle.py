@@ -349,6 +349,7 @@ class Lifecycle:
 
     def _reopen_when_there_is_room(self) -> None:
         if self._reopening is None or self._reopening.done():
+            self._store.note_full()
             self._reopening = self.supervisor.start_once("store reopening", self._reopen())
 
     async def _reopen(self) -> None:

@@ -11,6 +11,8 @@ from cluster_core.common.ports import (
     Volume,
 )
 from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.deadlines import now
+from cluster_core.server.reopen_backoff import ReopenBackoff
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from cluster_core.storage.scrub import Scrub
 from cluster_core.storage.volume import FolderVolume
@@ -39,10 +41,16 @@ class LocalStore:
         self.volume = volume
         self._open_engine = open_engine or (_in_memory() if volume is None else volume.open)
         self.engine: Engine | None = None
+        self._backoff = ReopenBackoff()
 
     def open_engine(self) -> Engine:
         self.engine = self._open_engine()
+        self._backoff.note_opened(self.engine, now())
         return self.engine
+
+    def note_full(self) -> None:
+        """Record that a full disk has stopped the engine."""
+        self._backoff.note_full(now())
 
     def close_engine(self) -> None:
         engine, self.engine = self.engine, None
@@ -57,10 +65,12 @@ class LocalStore:
     def lacks_room(self) -> bool:
         """Return whether the disk is known to be too full to open the engine again.
 
-        Half of the reserve, held or free, is enough to start with.
+        Half of the reserve, held or free, is enough to start with, unless that keeps failing.
         """
-        engine = self.engine
-        return engine is not None and 2 * engine.room_bytes() < max(1, engine.reserve_bytes)
+        if (engine := self.engine) is None:
+            return False
+        must_wait = self._backoff.must_wait(engine, now())
+        return must_wait or 2 * engine.room_bytes() < max(1, engine.reserve_bytes)
 
     def mark_damaged(self, cause: str) -> None:
         """Record damage. The engine knows nothing of damage that Raft exposes."""

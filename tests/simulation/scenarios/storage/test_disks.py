@@ -12,6 +12,7 @@ import pytest
 from cluster_core.common.types import GroupId
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, StorageFailed, StorageFull
 from cluster_core.graph.requests.operations import CreateNode, OperationResult
+from cluster_core.storage.memory import MemoryEngine
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import (
@@ -116,6 +117,29 @@ def test_full_disks_refuse_writes_serve_reads_and_recover(seed: int) -> None:
         assert sorted(events.seen[3:]) == [("StorageRecovered", name, None) for name in names]
 
     run(scenario, seed)
+
+
+@pytest.mark.slow
+def test_a_store_that_keeps_filling_its_disk_waits_for_more_room(monkeypatch) -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        (node,) = world.nodes
+        node.fill_disk(2 * RESERVE_BYTES, with_reserve=False)
+        monkeypatch.setattr(MemoryEngine, "disk_bytes", lambda _: 100 * RESERVE_BYTES)
+        engines = set()
+        for _ in range(40):
+            node.disk.fail_writes = StorageFull  # as by a compaction, which then frees its output
+            with pytest.raises(KotobaError):
+                await create(node, timeout_ms=100)
+            engines.add(node.cluster.engine)
+            node.disk.fail_writes = None
+            await asyncio.sleep(1.5)
+        assert 3 <= len(engines) <= 5
+        assert storage_state(node) == "full"
+        node.empty_disk()
+        await eventually_creates(node, 10)
+
+    play(1, scenario, nodes=1)
 
 
 @pytest.mark.slow
