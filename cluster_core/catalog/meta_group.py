@@ -22,7 +22,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
+from cluster_core.errors import ClockCeiling, KotobaError, NoLeader, OutcomeUnknown
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
@@ -64,6 +64,11 @@ class MetaGroup:
         """The local replica of the meta group; None while there is no readable one."""
         replica = self._router.host.replicas.get(META_GROUP)
         return None if replica is None or replica.failed is not None else replica
+
+    @property
+    def storage_error(self) -> KotobaError | None:
+        """The error that has stopped the store, and with it the local replica."""
+        return self._router.host.storage_error
 
     def mode(self) -> Mode:
         """Return the database's mode as known locally. Each partition also has its own."""

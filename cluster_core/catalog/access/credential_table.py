@@ -38,7 +38,14 @@ from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.common.versioning import versions
-from cluster_core.errors import InvalidRequest, KotobaError, ReadOnly, TooLarge, Unavailable
+from cluster_core.errors import (
+    InvalidRequest,
+    KotobaError,
+    ReadOnly,
+    StorageFull,
+    TooLarge,
+    Unavailable,
+)
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import confirm
@@ -154,9 +161,10 @@ class CredentialTable:
         """Return the local copy. Raises Unavailable if it may be stale, unless ``may_be_old``."""
         self._refresh()
         if not (may_be_old or self._is_current()):
+            is_full = isinstance(self._meta.storage_error, StorageFull)
+            cause = "a full disk" if is_full else "just started or is cut off from the others"
             raise Unavailable(
-                "this server has just started or is cut off from the others, so it cannot know "
-                "which API keys and users exist"
+                f"this server has {cause}, so it cannot know which API keys and users exist"
             )
         return self._principals
 

@@ -10,7 +10,14 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import GroupId
-from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, StorageFailed, StorageFull
+from cluster_core.errors import (
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    StorageFailed,
+    StorageFull,
+    Unavailable,
+)
 from cluster_core.graph.requests.operations import CreateNode, OperationResult
 from cluster_core.storage.memory import MemoryEngine
 from tests.simulation.checks.watch import Watch
@@ -138,6 +145,21 @@ def test_a_store_that_keeps_filling_its_disk_waits_for_more_room(monkeypatch) ->
         assert storage_state(node) == "full"
         node.empty_disk()
         await eventually_creates(node, 10)
+
+    play(1, scenario, nodes=1)
+
+
+@pytest.mark.slow
+def test_a_full_disk_is_named_when_it_prevents_authentication() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        (node,) = world.nodes
+        await node.ask(lambda cluster: cluster.create_key("root", "admin", bytes(32)))
+        node.fill_disk(0, with_reserve=True)
+        await create_until(node, StorageFull)
+        await asyncio.sleep(2 * SIM_CONFIG.keys.trusted_ms / 1000)
+        with pytest.raises(Unavailable, match="has a full disk"):
+            node.cluster.identify(None)
 
     play(1, scenario, nodes=1)
 
