@@ -176,7 +176,7 @@ class Execution(Struct):
         if run.view is not None and not self.variant.query.writes:
             if (compiled := plan.compiled) is None:
                 compiled = plan.compiled = CompiledRead(
-                    plan.pipeline, slots, self.query.fingerprint
+                    plan.pipeline, plan.width, slots, self.query.fingerprint
                 )
             if (rows := await compiled.rows(run)) is not None:
                 usage = run.store.usage

@@ -36,6 +36,8 @@ def forced_compilation() -> Iterator[Counter[str]]:
     async def seek_or_scan(self, key):
         if isinstance(key, reader.Key):
             return await seek(self, key)
+        if self.view.reads.is_logging:
+            raise reader.Declined
         view, (labels, is_ordered) = self.view, key
         arguments = view.vertices, labels, view.sizes(), None
         batches = await view.ordered_scan(*arguments) if is_ordered else view.scan(*arguments)
@@ -50,6 +52,7 @@ def forced_compilation() -> Iterator[Counter[str]]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "TRACKED_COST_MIN", 0)
         patch.setattr(cache_access, "PATIENCE_S_MIN", 30)
         patch.setattr(tiering, "WARM_UP_RUNS", 0)
         patch.setattr(tiering, "BACK_OFF_RUNS", 0)

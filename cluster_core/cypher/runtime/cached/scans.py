@@ -37,7 +37,14 @@ from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element
 from cluster_core.scan.plan import AllOf, Comparison, OrderBy
 
-__all__ = ["CachedCount", "CachedOrder", "CachedScan", "CachedSeek", "OrderedCachedScan"]
+__all__ = [
+    "CachedCount",
+    "CachedOrder",
+    "CachedScan",
+    "CachedSeek",
+    "OrderedCachedScan",
+    "log_search",
+]
 
 _NUMBERS: Final = frozenset((int, float))
 _KEYED: Final = frozenset((int, float, str, NoneType))
@@ -55,6 +62,17 @@ Lookup = tuple[str, list[Datum]]
 
 def _table(view: GraphView, of: Of) -> Table:
     return view.vertices if of == "nodes" else view.edges
+
+
+def _comparisons_of(search: Search) -> list[Comparison]:
+    terms = search.where.conditions if isinstance(search.where, AllOf) else (search.where,)
+    return [term for term in terms if isinstance(term, Comparison)]
+
+
+def log_search(view: GraphView, search: Search) -> None:
+    """Enter a search in the read log, if reads are tracked."""
+    values = sum(len(term.value) for term in _comparisons_of(search) if type(term.value) is list)
+    view.reads.search(search.of == "nodes", search.labels, search.where, values)
 
 
 def _entities(view: GraphView, of: Of, numbers: Array) -> Vector:
@@ -161,9 +179,7 @@ class CachedScan(BatchStage):
             search, is_exact = await self.spec.search(self.run, part.slice(0, 2).rows())
             if search is None:
                 continue
-            where = search.where
-            given = where.conditions if isinstance(where, AllOf) else (where,)
-            comparisons = [it for it in given if isinstance(it, Comparison)]
+            comparisons = _comparisons_of(search)
             lookup = self._lookup(comparisons)
             if (stored := await self._from_store(search, comparisons, lookup)) is not None:
                 for pairs in self._with_stored(part, stored):
@@ -176,8 +192,7 @@ class CachedScan(BatchStage):
                             for rows in paired(self.slot, ((it, page) for it in some.rows())):
                                 yield rows
                 continue
-            values = sum(len(it.value) for it in comparisons if type(it.value) is list)
-            self.run.graph.reads.search(search.of == "nodes", search.labels, where, values)
+            log_search(self.run.graph, search)
             columns = part.columnar()
             if self.exact is not None:
                 is_exact = (

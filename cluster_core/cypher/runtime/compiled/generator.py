@@ -1,12 +1,10 @@
 """Code generator: translates a physical plan into one function, operator by operator.
 
-Each slot becomes a local variable that holds a column. An operator that drops, repeats or sorts
-rows computes their indexes, and every column that is still read takes them. A projected property
-cannot fail, so it is read only where it is used, which is usually after the top-k.
+A subquery is emitted in line, for all its input rows at once. Each of its rows has the index of its
+input row as a *tag*, which is a further key for grouping.
 
-Expressions keep their closures. Only their leaves, such as ``n.name``, ``n:Person`` and
-comparisons, are computed for a whole column. If one fails or is costly where ``AND`` or ``CASE``
-would have skipped it, the run is merely declined.
+A transaction that may write gets a function of its own, which reads the entities and adjacency
+lists that the operators read, and no others. Only ``_TRACKABLE`` operators are compiled for it.
 """
 
 from __future__ import annotations
@@ -16,29 +14,23 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
 
-from cluster_core.cypher.comparison import BY_OPERATOR
-from cluster_core.cypher.functions import FUNCTIONS, Aggregate
-from cluster_core.cypher.functions.similarity import BY_FUNCTION
-from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.runtime.cached.expand import CachedDegree, CachedExpand
+from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.runtime.cached.expand import CachedConnect, CachedDegree, CachedExpand
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.compiled import relational
+from cluster_core.cypher.runtime.compiled.expressions import ExpressionGenerator, constant_of
 from cluster_core.cypher.runtime.compiled.reader import Key, Reader
-from cluster_core.cypher.runtime.compiled.source import Name, Source, Unsupported
+from cluster_core.cypher.runtime.compiled.relation import EDGES, TAGS, VERTICES, Column, Relation
+from cluster_core.cypher.runtime.compiled.source import Name, Unsupported
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.expressions.closures import (
-    Closure,
-    closure_of,
-    label_test,
-    reader_of,
-)
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.grouped_subplan import FIRST_GROUP_ROWS, GroupedSubplan
 from cluster_core.cypher.runtime.operators.aggregation import (
     AggregateCall,
     Aggregation,
     Group,
     RowCount,
 )
+from cluster_core.cypher.runtime.operators.calls import Apply, Union
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
 from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.operators.identities import Tie
@@ -50,30 +42,25 @@ from cluster_core.cypher.runtime.operators.rows import (
     Project,
     Window,
 )
+from cluster_core.cypher.runtime.operators.scans import ByCid
 from cluster_core.cypher.runtime.operators.sorting import Sort
-from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.runtime.pipeline import Pipeline, Subplan
 
 __all__ = ["Function", "generate"]
 
 Function: TypeAlias = Callable[[Reader], Awaitable[Rows]]
 
-_EXPRESSION_SIZE_MAX: Final = 100
-_WITHOUT_RECORD: Final = frozenset(("id", "elementid", "type"))
-"""The functions of an entity whose closures load nothing."""
+_TRACKABLE: Final = frozenset(
+    (CachedScan, CachedExpand, CachedConnect, Filter, PatternFilter, Project, Group, Sort, Apply)
+)
+"""The reads of these operators do not depend on where their input stops, or on shortcuts."""
 
 
-class _Column(NamedTuple):
-    """The place of a slot in the generated code."""
+class _Outer(NamedTuple):
+    """The input of the subquery that is being emitted."""
 
-    variable: Name
-    table: Name | None = None
-    """Set if the variable holds the numbers of entities, and not values."""
-    read: Name | None = None
-    """Set if the column is a property of those entities, which has not been read."""
-
-    @property
-    def is_entity(self) -> bool:
-        return self.table is not None and self.read is None
+    rows: Relation
+    tag: int
 
 
 def generate(pipeline: Pipeline, results: Sequence[int], run: ExecutionContext) -> Function:
@@ -81,16 +68,12 @@ def generate(pipeline: Pipeline, results: Sequence[int], run: ExecutionContext) 
 
     ``run`` only opens the stages, to read their fields. The function refers to neither.
     """
-    stages = [operator.stage for operator in pipeline]
-    if not results or stages[:1] != [CachedScan] or not _EMITTERS.keys() >= set(stages):
+    if not (results and pipeline and pipeline[0].stage in (CachedScan, ByCid)):
         raise Unsupported
-    generator = _Generator()
-    source = generator.source
-    for operator in pipeline:
-        _EMITTERS[operator.stage](generator, operator.open(run=run, seed=[]))
-        if run.profile is not None:
-            source.assign("reader.mark({}, {})", source.constant(operator), generator.count)
-    columns = source.list_of([generator.values(generator.slot(slot)) for slot in results])
+    generator = _Generator(run)
+    generator.emit(pipeline)
+    source, rows = generator.source, generator.rows
+    columns = source.list_of([rows.values(rows.slot(slot)) for slot in results])
     return source.function(source.assign("list(map(list, zip(*{})))", columns))
 
 
@@ -100,155 +83,90 @@ def _key_of(scan: CachedScan) -> Key:
     declared = [pushed for pushed in keyed if pushed.property in scan.indexed]
     if not keyed or (pushed := (declared or keyed)[0]).operator != "eq" or pushed.bound_of:
         raise Unsupported
-    value = _constant(pushed.value)
-    return Key(scan.spec.labels, pushed.property, value, bool(declared), scan.is_ordered)
+    value = constant_of(pushed.value)
+    return Key(scan.spec, pushed.property, value, bool(declared), scan.is_ordered)
 
 
-def _plain(evaluator: Evaluator | None) -> Plain:
-    if type(evaluator) is not Plain or evaluator.size > _EXPRESSION_SIZE_MAX:
-        raise Unsupported
-    return evaluator
+class _Generator(ExpressionGenerator):
+    def __init__(self, run: ExecutionContext) -> None:
+        super().__init__(is_tracked=run.graph.reads.is_logging)
+        self._run = run
+        self._outer: _Outer | None = None
+        self._has_started = False
 
-
-def _constant(evaluator: Evaluator | None) -> Plain:
-    if not (plain := _plain(evaluator)).is_constant:
-        raise Unsupported
-    return plain
-
-
-class _Generator:
-    def __init__(self) -> None:
-        self.source = source = Source()
-        self.count = source.constant(1)
-        """The variable with the current number of rows."""
-        self._slots: dict[int, _Column] = {}
-        self._vertices = source.assign("reader.view.vertices", is_pure=True)
-        self._edges = source.assign("reader.view.edges", is_pure=True)
-
-    # Columns.
-
-    def slot(self, slot: int) -> _Column:
-        if slot not in self._slots:
+    def emit(self, pipeline: Pipeline) -> None:
+        source, known = self.source, _TRACKABLE if self.is_tracked else _EMITTERS
+        if not all(operator.stage in known for operator in pipeline):
             raise Unsupported
-        return self._slots[slot]
+        for operator in pipeline:
+            _EMITTERS[operator.stage](self, operator.open(run=self._run, seed=[]))
+            self._has_started = True
+            if self._run.profile is not None:
+                source.assign("reader.mark({}, {})", source.constant(operator), self.rows.count)
 
-    def _numbers(self, slot: int, table: Name) -> Name:
-        if not (column := self.slot(slot)).is_entity or column.table != table:
+    def _require_at_most(self, rows: Relation, count: int) -> None:
+        self.source.call(relational.require_at_most, rows.count, self.source.constant(count))
+
+    # Subqueries.
+
+    def _branch(self, pipeline: Pipeline, given: Relation, outer: _Outer | None) -> Relation:
+        enclosing = self.rows, self._outer
+        self.rows, self._outer = given.copy(), outer
+        self.emit(pipeline)
+        output, (self.rows, self._outer) = self.rows, enclosing
+        return output
+
+    def subquery(self, subplan: Subplan) -> Relation:
+        if type(subplan) not in (Subplan, GroupedSubplan):
             raise Unsupported
-        return column.variable
+        rows, is_grouped = self.rows, type(subplan) is GroupedSubplan
+        if not subplan.together:  # the operators would split more rows into several batches
+            self._require_at_most(rows, FIRST_GROUP_ROWS if is_grouped else 1)
+        rows.slots[subplan.tag] = Column(self.source.call(np.arange, rows.count), TAGS)
+        return self._branch(subplan.pipeline, rows, _Outer(rows, subplan.tag))
 
-    def values(self, column: _Column) -> Name:
-        variable, table, read = column
-        if table is None:
-            return variable
-        if read is None:
-            return self.source.assign("reader.entities({}, {}).values()", table, variable)
-        values = self.source.assign("await reader.property({}, {}, {})", table, variable, read)
-        self._slots |= {slot: _Column(values) for slot, own in self._slots.items() if own == column}
-        return values
-
-    def _keys(self, column: _Column) -> Name:
-        """Like :meth:`values`, for a consumer that only tells them apart."""
-        if column.is_entity:
-            return self.source.assign("{}.tolist()", column.variable)
-        return self.values(column)
-
-    def _select(self, indexes: Name) -> None:
-        """Continue with the rows at ``indexes``. At run time, None stands for all rows."""
-        source, moved = self.source, dict[Name, Name]()
-        for slot, column in self._slots.items():
-            if column.variable not in moved:
-                take = source.constant(np.ndarray.take if column.table else relational.taken)
-                moved[column.variable] = source.assign(
-                    "{0} if {1} is None else {2}({0}, {1})",
-                    *(column.variable, indexes, take),
-                    is_pure=True,
-                )
-            self._slots[slot] = column._replace(variable=moved[column.variable])
-        self.count = source.assign(
-            "{0} if {1} is None else len({1})", self.count, indexes, is_pure=True
-        )
-
-    # Expressions.
-
-    def _column(self, evaluator: Evaluator) -> _Column:
-        source, plain = self.source, _plain(evaluator)
-        if (leaf := self._leaf(plain)) is not None:
-            return leaf
-        operands: list[Name] = []
-        whole = source.constant(Plain(self._closure(plain, operands), plain.size, plain.makes))
-        return _Column(
-            source.assign("await reader.evaluate({}, {})", whole, source.list_of(operands))
-        )
-
-    def _leaf(self, plain: Plain) -> _Column | None:
-        """Return the column of an expression that needs no closure for each row."""
-        source = self.source
-        match plain.expression:
-            case _ if plain.is_constant:
-                constant = source.constant(plain)
-                return _Column(source.assign("await reader.repeat({}, {})", constant, self.count))
-            case tree.Slot(slot):
-                return self.slot(slot)
-            case tree.Property(subject) if (entity := self._entity(subject)) and plain.on_columns:
-                return entity._replace(read=source.constant(plain.on_columns()))
-            case tree.HasLabels(subject, labels) if entity := self._entity(subject):
-                assert entity.table is not None
-                inputs = entity.table, entity.variable, source.constant(label_test(labels))
-                return _Column(source.assign("reader.have_labels({}, {}, {})", *inputs))
-            case tree.Binary(operator) if operator in BY_OPERATOR:
-                return self._comparison(operator, *map(self._column, plain.operands.values()))
-        return None
-
-    def _comparison(self, operator: str, left: _Column, right: _Column) -> _Column:
-        are_alike = left.is_entity and right.is_entity and left.table == right.table
-        operands = map(
-            self._keys if are_alike and operator in ("=", "<>") else self.values, (left, right)
-        )
-        return _Column(
-            self.source.call(relational.compared, self.source.constant(operator), *operands)
-        )
-
-    def _entity(self, expression: tree.Expression) -> _Column | None:
-        column = self.slot(expression.index) if isinstance(expression, tree.Slot) else None
-        return column if column and column.is_entity else None
-
-    def _closure(self, plain: Plain, operands: list[Name]) -> Closure:
-        """Compile an expression for rows of its leaves, which are appended to ``operands``."""
-
-        def closure(part: tree.Expression) -> Closure:
-            operand = _plain(plain.operands[id(part)])
-            if isinstance(part, tree.Constant | tree.Parameter):
-                return operand.closure
-            if (leaf := self._leaf(operand)) is None:
-                return self._closure(operand, operands)
-            operands.append(self.values(leaf))
-            return reader_of(len(operands) - 1)
-
-        if plain.expression is None or self._needs_operators(plain.expression):
+    def apply(self, stage: Apply) -> None:
+        source, given, application = self.source, self.rows, stage.application
+        if not application.returns or (application.optional and self.is_tracked):
             raise Unsupported
-        return closure_of(plain.expression, closure)
+        self.rows = rows = self.subquery(subplan := application.subplan)
+        rows.is_split |= given.is_split
+        inputs = given.count
+        if application.optional:
+            given.select(source.call(relational.missing, rows.numbers(subplan.tag, TAGS), inputs))
+            rows.append(given)
+        if application.optional or not subplan.together:
+            rows.select(source.call(relational.by_tag, rows.numbers(subplan.tag, TAGS), inputs))
 
-    def _needs_operators(self, expression: tree.Expression) -> bool:
-        """A declined run would draw random values twice. The others have kernels that read
-        columns, where their closures load whole records."""
-        match expression:
-            case tree.Call(name) if FUNCTIONS[name].random or name in BY_FUNCTION:
-                return True
-            case tree.Call(name, arguments):
-                return name not in _WITHOUT_RECORD and any(map(self._entity, arguments))
-            case tree.Subscript(subject):
-                return self._entity(subject) is not None
-        return False
+    def union(self, stage: Union) -> None:
+        if self.rows.is_split:
+            raise Unsupported
+        self.rows, *others = [self._branch(part, self.rows, self._outer) for part in stage.branches]
+        for other in others:
+            self.rows.append(other)
+        self.rows.is_split = True
 
-    # Operators.
+    # Patterns.
 
     def seek(self, stage: CachedScan) -> None:
-        if self._slots or stage.spec.of != "nodes":
+        if self._has_started or stage.spec.of != "nodes":
             raise Unsupported
         nodes = self.source.assign("await reader.seek({})", self.source.constant(_key_of(stage)))
-        self._slots[stage.slot] = _Column(nodes, self._vertices)
-        self.count = self.source.assign("len({})", nodes, is_pure=True)
+        self.rows.slots[stage.slot] = Column(nodes, VERTICES)
+        self.rows.count = self.source.assign("len({})", nodes, is_pure=True)
+
+    def by_id(self, stage: ByCid) -> None:
+        if stage.of != "nodes" or stage.several:
+            raise Unsupported
+        source, rows = self.source, self.rows
+        self._require_at_most(rows, 1)
+        key = source.constant(constant_of(stage.cids)), source.constant(stage.by_id)
+        nodes = source.assign("await reader.by_id({}, {}, {})", *key, rows.count)
+        rows.select(source.assign("None if len({0}) else {0}", nodes))
+        rows.slots[stage.slot] = Column(nodes, VERTICES)
+
+    def connect(self, stage: CachedConnect) -> None:
+        self._hop(stage.way, in_order=True)
 
     def expand(self, stage: CachedExpand) -> None:
         self._hop(stage.way, in_order=stage.in_order)
@@ -257,44 +175,47 @@ class _Generator:
         """List the relationships, so that each row has the multiplicity 1."""
         self._hop(stage.way, in_order=True)
         if stage.condition is not None:
-            self._where(stage.condition)
+            self.where(stage.condition)
 
     def _hop(self, hop: HopSpec, *, in_order: bool) -> None:
-        source, nears = self.source, self._numbers(hop.near, self._vertices)
-        if hop.closes or hop.each:
+        source, rows = self.source, self.rows
+        if hop.each or (rows.is_split and not in_order):
             raise Unsupported
+        ends = (hop.near, hop.far) if hop.closes else (hop.near,)
+        for end in ends if rows.has_nulls else ():
+            rows.select(source.assign("{}.nonzero()[0]", rows.numbers(end, VERTICES)))
         options = source.constant(hop), source.constant(in_order)
-        hops = source.assign("await reader.expand({}, {}, {})", *options, nears)
-        self._select(source.assign("{}.owners", hops, is_pure=True))
-        self._slots[hop.far] = _Column(source.assign("{}.fars", hops), self._vertices)
+        nodes = source.list_of([rows.numbers(end, VERTICES) for end in ends])
+        hops = source.assign("await reader.expand({}, {}, *{})", *options, nodes)
+        rows.select(source.assign("{}.owners", hops, is_pure=True))
+        rows.slots[hop.far] = Column(source.assign("{}.fars", hops), VERTICES)
         edges = source.assign("{}.edges", hops, is_pure=True)
         if hop.slot is not None:
-            self._slots[hop.slot] = _Column(edges, self._edges)
+            self.rows.slots[hop.slot] = Column(edges, EDGES)
         is_new = None  # relationship uniqueness
         for slot in hop.others:
-            differs = source.assign("{} != {}", edges, self._numbers(slot, self._edges))
+            differs = source.assign("{} != {}", edges, self.rows.numbers(slot, EDGES))
             is_new = differs if is_new is None else source.assign("{} & {}", is_new, differs)
         if is_new is not None:
-            self._select(source.assign("{}.nonzero()[0]", is_new))
+            self.rows.select(source.assign("{}.nonzero()[0]", is_new))
+
+    # Rows.
 
     def filter(self, stage: Filter | PatternFilter) -> None:
         """No error is deferred, since any error declines the run."""
         for condition in stage.expressions():
-            self._where(condition)
-
-    def _where(self, condition: Evaluator) -> None:
-        plain, terms = _plain(condition), [condition]
-        if isinstance(plain.expression, tree.Connective) and plain.expression.operator == "AND":
-            terms = list(plain.operands.values())
-        columns = [self.values(self._column(term)) for term in terms]
-        self._select(self.source.call(relational.passing, *columns))
+            self.where(condition)
 
     def project(self, stage: Project) -> None:
         for slot, evaluator in stage.values:
-            self._slots[slot] = self._column(evaluator)
+            self.rows.slots[slot] = self.column(evaluator)
 
     def distinct(self, stage: Distinct) -> None:
-        self._select(self._groups([self._keys(self.slot(slot)) for slot in stage.slots])[1])
+        self.rows.select(self._groups(self._keys(stage.slots))[1])
+
+    def _keys(self, slots: list[int]) -> list[Name]:
+        tags = [] if self._outer is None else [self._outer.tag]
+        return [self.rows.keys(self.rows.slot(slot)) for slot in slots + tags]
 
     def _groups(self, keys: list[Name]) -> tuple[Name, Name]:
         """Return the group of each row, and the first row of each group."""
@@ -304,22 +225,27 @@ class _Generator:
         return self.source.assign("{}[0]", pair), self.source.assign("{}[1]", pair)
 
     def group(self, stage: Group) -> None:
-        source = self.source
-        self._slots |= {slot: self._column(key) for slot, key in stage.keys}
-        if stage.keys:
-            groups, firsts = self._groups([self._keys(self.slot(slot)) for slot, _ in stage.keys])
-            count = source.assign("len({})", firsts)
+        source, rows, outer = self.source, self.rows, self._outer
+        output = Relation(source, source.constant(1)) if outer is None else outer.rows.copy()
+        keys = {slot: self.column(key) for slot, key in stage.keys}
+        rows.slots |= keys
+        if keys:
+            groups, firsts = self._groups(self._keys(list(keys)))
+            (leading := rows.copy()).select(firsts)
+            if outer is not None:
+                output.select(leading.numbers(outer.tag, TAGS))
+            output.slots |= {slot: leading.slot(slot) for slot in keys}
+            output.count, output.has_nulls = leading.count, rows.has_nulls
+        elif outer is None:
+            groups = source.call(np.zeros, rows.count, source.constant(np.int64))
         else:
-            groups = source.call(np.zeros, self.count, source.constant(np.int64))
-            firsts, count = source.constant(None), source.constant(1)
-        results = {
-            slot: _Column(self._aggregate(aggregation, groups, count))
-            for slot, aggregation in stage.aggregations
-        }
-        self._slots = {slot: self.slot(slot) for slot, _ in stage.keys}
-        self._select(firsts)
-        self._slots |= results
-        self.count = count
+            groups = rows.numbers(outer.tag, TAGS)
+            if self.is_tracked:  # the operator copies a single row: see ReadRecorder.candidates
+                inputs = output.numbers(outer.tag, TAGS), output.count
+                output.select(source.assign("{} if {} == 1 else None", *inputs))
+        for slot, aggregation in stage.aggregations:
+            output.slots[slot] = Column(self._aggregate(aggregation, groups, output.count))
+        self.rows = output
 
     def _aggregate(self, aggregation: Aggregation, groups: Name, count: Name) -> Name:
         source = self.source
@@ -327,8 +253,12 @@ class _Generator:
             case RowCount():
                 return source.call(relational.counted, groups, count)
             case AggregateCall(Aggregate() as function, [argument], is_distinct):
-                column = self._column(argument)
-                values = self._keys(column) if function.name == "count" else self.values(column)
+                if self.rows.is_split and function.name not in ("collect", "count"):
+                    raise Unsupported  # a sum is rounded batch by batch
+                column = self.column(argument)
+                values = (
+                    self.rows.keys(column) if function.name == "count" else self.rows.values(column)
+                )
                 if is_distinct:
                     _, firsts = self._groups([source.assign("{}.tolist()", groups), values])
                     groups = source.assign("{}.take({})", groups, firsts)
@@ -338,12 +268,12 @@ class _Generator:
         raise Unsupported
 
     def sort(self, stage: Sort) -> None:
-        keys = [self.values(self._column(key)) for key, _ in stage.keys]
+        keys = [self.values(key) for key, _ in stage.keys]
         self._order(stage, keys, [descending for _, descending in stage.keys])
 
     def page(self, stage: Page) -> None:
         if stage.leader.is_element:
-            nodes = self._numbers(stage.leader.slot, self._vertices)
+            nodes = self.rows.numbers(stage.leader.slot, VERTICES)
             key = self.source.assign("reader.positions({})", nodes)
         else:
             key = self._tie(stage.leader)
@@ -353,24 +283,27 @@ class _Generator:
         source = self.source
         columns = source.list_of([*keys, *map(self._tie, stage.ties)])
         directions = source.constant(descending + [False] * len(stage.ties))
-        self._select(source.call(relational.ordered, columns, directions, self._bounds(stage)))
+        self.rows.select(source.call(relational.ordered, columns, directions, self._bounds(stage)))
 
     def _tie(self, tie: Tie) -> Name:
-        column = self.slot(tie.slot)
+        column = self.rows.slot(tie.slot)
         if tie.is_trail or (tie.is_element and not column.is_entity):
             raise Unsupported
         if tie.is_element and column.table:
             return self.source.assign("{}.id.take({})", column.table, column.variable)
-        return self.values(column)
+        return self.rows.values(column)
 
     def window(self, stage: Window) -> None:
-        indexes = self.source.call(np.arange, self.count)
-        self._select(self.source.assign("{}[{}]", indexes, self._bounds(stage)))
+        indexes = self.source.call(np.arange, self.rows.count)
+        self.rows.select(self.source.assign("{}[{}]", indexes, self._bounds(stage)))
 
     def _bounds(self, stage: Sort | Window) -> Name:
         for amount in filter(None, (stage.skip, stage.limit)):
-            if amount.base is not None or not _plain(amount.evaluator).is_constant:
+            constant_of(amount.evaluator)
+            if amount.base is not None:
                 raise Unsupported
+            if self._outer is not None:  # each input row would need its own window
+                self._require_at_most(self._outer.rows, 1)
         amounts = map(self.source.constant, (stage.skip, stage.limit))
         return self.source.assign("await reader.window({}, {})", *amounts)
 
@@ -380,6 +313,10 @@ class _Generator:
 
 _EMITTERS: Final[dict[type, Callable[[_Generator, Any], None]]] = {
     CachedScan: _Generator.seek,
+    ByCid: _Generator.by_id,
+    Apply: _Generator.apply,
+    Union: _Generator.union,
+    CachedConnect: _Generator.connect,
     CachedExpand: _Generator.expand,
     CachedDegree: _Generator.degree,
     Filter: _Generator.filter,

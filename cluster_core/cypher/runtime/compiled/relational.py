@@ -12,12 +12,25 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.comparison import BY_OPERATOR, equivalence_key, sort_key
+from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.values import Datum
 
-__all__ = ["Declined", "compared", "counted", "grouped", "ordered", "passing", "taken"]
+__all__ = [
+    "Declined",
+    "by_tag",
+    "compared",
+    "counted",
+    "grouped",
+    "missing",
+    "ordered",
+    "passing",
+    "require_at_most",
+    "taken",
+]
 
 _TRUTHS: Final = frozenset((bool, NoneType))
 _NESTED: Final = frozenset((list, dict))
+_NESTED_BYTES_MAX: Final = 64 << 10
 _OWN_KEYS: Final = ({int}, {str})
 """Python compares the values of one of these types as Cypher does."""
 _PYTHON_COMPARISONS: Final = {"=": eq, "<>": ne, "<": lt, "<=": le, ">": gt, ">=": ge}
@@ -25,6 +38,21 @@ _PYTHON_COMPARISONS: Final = {"=": eq, "<>": ne, "<": lt, "<=": le, ">": gt, ">=
 
 class Declined(Exception):
     """This run is left to the operators."""
+
+
+def require_at_most(count: int, limit: int) -> None:
+    if count > limit:
+        raise Declined
+
+
+def missing(tags: Array, count: int) -> Array:
+    """Return the indexes of those of ``count`` input rows for which a subquery has no output."""
+    return np.flatnonzero(np.bincount(tags, minlength=count) == 0)
+
+
+def by_tag(tags: Array, count: int) -> Array | None:
+    """Return the indexes that sort the output for ``count`` input rows, or None if it is sorted."""
+    return None if count == 1 or (tags[1:] >= tags[:-1]).all() else tags.argsort(kind="stable")
 
 
 def passing(*conditions: list[Datum]) -> Array | None:
@@ -48,9 +76,9 @@ def taken(values: list[Datum], indexes: Array) -> list[Datum]:
 
 
 def _are_own_keys(values: list[Datum]) -> bool:
-    """Lists and maps are declined, since comparing them may take too long without yielding."""
+    """Large lists and maps are declined, since comparing them does not yield."""
     types = set(map(type, values))
-    if not _NESTED.isdisjoint(types):
+    if not _NESTED.isdisjoint(types) and weight(values) > _NESTED_BYTES_MAX:
         raise Declined
     return types in _OWN_KEYS
 

@@ -51,7 +51,9 @@ class _History:
 class CompiledRead:
     """The compiled form of one plan, which is generated once the plan has run often."""
 
-    def __init__(self, pipeline: Pipeline, results: Sequence[int], fingerprint: str) -> None:
+    def __init__(
+        self, pipeline: Pipeline, width: int, results: Sequence[int], fingerprint: str
+    ) -> None:
         estimate = pipeline[-1].estimate if pipeline else 1.0
         marker = Operator("Compiled", "", Reader, Reader, estimate)
         self.pipeline: Final = [*pipeline, marker]
@@ -60,13 +62,15 @@ class CompiledRead:
         """The same for the statement statistics."""
         self._results = results
         self._fingerprint = fingerprint
-        self._function: Function | None = None
-        self._is_supported = True
+        self._width = width
+        self._functions: dict[bool, Function | None] = {}
+        """With and without tracked reads. None stands for a plan that cannot be compiled."""
         self._histories = WeakKeyDictionary[Generation, _History]()
 
     async def rows(self, run: ExecutionContext) -> Rows | None:
         """Return the whole result, or None if the operators must run. Raises CacheFailed."""
-        if not (self._is_supported and _is_plain(run.view)):
+        is_tracked = run.graph.reads.is_logging
+        if not (self._functions.get(is_tracked, True) and _is_plain(run.view)):
             return None
         generation = run.graph.generation
         if (history := self._histories.get(generation)) is None:
@@ -75,11 +79,14 @@ class CompiledRead:
             history.waiting_runs -= 1
             return None
         try:
-            self._function = self._function or generate(self.pipeline[:-1], self._results, run)
+            function = self._functions.get(is_tracked) or generate(
+                self.pipeline[:-1], self._results, run
+            )
         except Unsupported:
-            self._is_supported = False
+            self._functions[is_tracked] = None
             return None
-        if (rows := await self._attempt(self._function, run)) is not None:
+        self._functions[is_tracked] = function
+        if (rows := await self._attempt(function, run)) is not None:
             history.debt = max(history.debt - 1, 0)
             self._note_frequent(generation)
         elif history.debt < _DEBT_MAX:
@@ -90,16 +97,18 @@ class CompiledRead:
 
     async def _attempt(self, function: Function, run: ExecutionContext) -> Rows | None:
         """An error declines too: the operators decide whether it is raised, and which is first."""
-        reader = Reader(run=run, seed=[])
+        reader = Reader(run=run, seed=[None] * self._width)
         before = run.kept_bytes, run.passing_bytes, reader.view.scanned
         try:
             rows = await function(reader)
+            if reader.key is not None and reader.view.reads.is_logging:
+                await reader.log_search(reader.key.spec)
         except (Declined, CypherError, TooLarge, Overloaded):
             run.kept_bytes, run.passing_bytes, reader.view.scanned = before
             await run.spend(0)  # or the work so far would count toward the next expression's limit
             return None
         if reader.key is not None and reader.key.is_declared:
-            run.store.count_cached_lookup(reader.key.labels, reader.key.name)
+            run.store.count_cached_lookup(reader.key.spec.labels, reader.key.name)
         if run.profile is not None:
             reader.mark(self.pipeline[-1], len(rows))
             run.profile.update(reader.profile)
@@ -116,9 +125,9 @@ class CompiledRead:
 
 
 def _is_plain(view: GraphView | None) -> bool:
-    """Return True for the whole stored graph, on this server, without read tracking.
+    """Return True for the whole stored graph on this server.
 
     The class must match exactly. A subclass changes or hides entities in ways that the generated
     code does not know.
     """
-    return type(view) is GraphView and view.generation.held is None and not view.reads.is_logging
+    return type(view) is GraphView and view.generation.held is None

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from random import Random
 
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.reads.read_log import ReadLog
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.runtime.compiled import reader, tiering
@@ -19,6 +20,7 @@ from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import Overloaded
 from tests.cluster_core.cypher.town import plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
+from tests.oracle.small_reads import read_of
 from tests.seeds import SEED
 from tests.simulation.harness.forced_compilation import forced_compilation
 
@@ -28,6 +30,10 @@ pytestmark = [
     pytest.mark.usefixtures("patient_statements"),
 ]
 
+SEEDS = [0] + [
+    pytest.param(seed, marks=pytest.mark.full)
+    for seed in range(1, int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "10")))
+]
 BIG = 1 << 60
 KEYS = [0, 1, 2, 3, 4.5, "five", BIG, BIG + 1]
 MIXED = [None, 1, 1.0, True, -2.5, float("nan"), "a", "é" * 1_001, BIG]
@@ -101,7 +107,9 @@ async def compare(node, statement, as_of=None, **parameters):
     found = await outcome(node, statement, parameters, as_of)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(tiering, "_is_plain", lambda _: False)
-        assert found == await outcome(node, statement, parameters, as_of), (SEED, parameters)
+        assert found == await outcome(node, statement, parameters, as_of), (
+            f"{SEED} {statement} {parameters}"
+        )
     return found
 
 
@@ -138,6 +146,81 @@ async def test_a_compiled_read_has_the_rows_of_the_operators_in_their_order(grap
     assert runs["declined"] <= 5  # a page declines several candidates: of "five", and of BIG
 
 
+def random_read(random, start):
+    text = read_of(random, start)
+    return text + random.choice(["", "", "", " LIMIT 3"])
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_random_subqueries_have_the_rows_of_the_operators(graph, runs, seed):
+    (node, before), random = graph, Random(f"{SEED} {seed}")
+    listing = "MATCH (p)--() RETURN DISTINCT elementId(p)"
+    cids = [row[0] for row in (await node.execute_cypher(listing, as_of=before)).rows]
+    by_cid = "MATCH (p) WHERE elementId(p) = $cid"
+    starts = START, START, by_cid, f"{by_cid} MATCH (p)--(o) WHERE elementId(o) = $other"
+    for _ in range(20):
+        statement = random_read(random, random.choice(starts))
+        for as_of in (None, before):
+            cid, other = random.choices([*cids, "no id"], k=2)
+            await compare(node, statement, as_of, id=random.choice(KEYS), cid=cid, other=other)
+    assert runs["compiled"] >= 15, runs
+
+
+async def tracked_outcome(node, statement, key, isolation):
+    """Return the rows of a transaction that may write, and all that its claims are built from."""
+    trackers, read_log = [], SnapshotReader.read_log
+
+    def noting(self):
+        trackers.append(self.read_tracker)
+        return read_log(self)
+
+    transaction = node.begin_cypher(isolation=isolation, integer_ids=key == 1)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(SnapshotReader, "read_log", noting)
+        rows = (await transaction.run(statement, {"id": key})).rows
+    (tracker,) = trackers
+    reads = tracker and (tracker.bounded(0), sorted(tracker.listed()), set(tracker.labels()))
+    await transaction.commit()
+    return repr(rows), reads
+
+
+async def compare_tracked(node, *given):
+    found = await tracked_outcome(node, *given)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(tiering, "_is_plain", lambda _: False)
+        assert found == await tracked_outcome(node, *given), f"{SEED} {given}"
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_random_reads_have_the_read_set_of_the_operators(node, runs, seed, monkeypatch):
+    random = Random(f"{SEED} {seed} tracked")
+    for _ in range(20):
+        start = START + random.choice(["", "", " WHERE p.n < 2", " WHERE p.n + 1 = 2"])
+        statement = random_read(random, start)
+        monkeypatch.setattr(reader, "ROWS_MAX", random.choice([4, 1_000, 1_000]))  # to decline
+        for isolation in ("serializable", "serializable", "read-committed"):
+            key = random.choice([1, 22, 4.5, "five", BIG, 100, "absent"])
+            await compare_tracked(node, statement, key, isolation)
+    assert runs["compiled"] >= 3, runs
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "RETURN p {.n, found: [(p)-->(f) | f.n]}",
+        "WITH p ORDER BY p.x LIMIT 1 RETURN p.n",
+        "WITH p, count(*) AS rows RETURN p.n",
+        "--(f) WITH f, f.n AS n ORDER BY p.x LIMIT 1 RETURN n",
+        "CALL (p) { MATCH (p)-->(f) RETURN collect(f.n) AS found } RETURN p.n, found",
+        "CALL (p) { RETURN p.n AS n } RETURN p.x, n",
+    ],
+)
+async def test_a_compiled_read_has_the_read_set_of_the_operators(node, runs, rest):
+    for key in (1, 22, "five", 100):
+        await compare_tracked(node, f"{START} {rest}", key, "serializable")
+    assert runs == {"compiled": 4}
+
+
 @pytest.mark.parametrize(
     "rest",
     [
@@ -162,7 +245,7 @@ async def test_a_key_that_no_value_index_lists_is_declined(node, runs, key):
     "rest",
     [
         "-[:K*1..2]->(f) RETURN f.id",
-        " OPTIONAL MATCH (p)-->(f) RETURN f.id",
+        "-->(f) RETURN any(item IN f.list WHERE rand() < 2)",
         "-->(f) RETURN rand() < 2",
         "-->(f) RETURN [item IN f.list | item + 1]",
         "-->(f) SET f.n = f.n RETURN f.n",
@@ -177,14 +260,9 @@ class OtherView(GraphView):
     pass
 
 
-def tracked_view(generation, timestamp, names, spend, log, gatherer):
-    return GraphView(generation, timestamp, names, spend, ReadLog(), gatherer)
-
-
-@pytest.mark.parametrize("view", [OtherView, tracked_view])
-async def test_a_compiled_plan_runs_only_on_the_plain_view(node, runs, view, monkeypatch):
+async def test_a_compiled_plan_runs_only_on_the_plain_view(node, runs, monkeypatch):
     rows = await rows_of(node, FRIENDS, id=1)
-    monkeypatch.setattr(cache_access, "GraphView", view)
+    monkeypatch.setattr(cache_access, "GraphView", OtherView)
     assert await rows_of(node, FRIENDS, id=1) == rows
     assert runs == {"compiled": 1}
 
