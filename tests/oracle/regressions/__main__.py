@@ -14,6 +14,7 @@ from multiprocessing import get_context
 from pathlib import Path
 
 from benchmarks.neo4j_server import LTS, Neo4jMissing, class_path_of
+from tests.oracle import small_reads
 from tests.oracle.cases import Case
 from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import CACHE
@@ -49,6 +50,7 @@ def main(arguments: list[str] | None = None) -> int:
         *drawn("oracle", oracle_cases, None),
         *drawn("overwrites", overwrites.cases, options.overwrites),
         *drawn("merges", repeated_keys.cases, options.merges),
+        *drawn("compiled", small_reads.cases, options.compiled),
     ]
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
     measured = drawn("workloads", workloads, options.workloads)
@@ -92,6 +94,7 @@ def _parser() -> argparse.ArgumentParser:
     option("--count", type=int, default=400, help="distinct texts from the oracle's corpora")
     option("--overwrites", type=int, default=800, help="statements with several write clauses")
     option("--merges", type=int, default=100, help="statements that merge repeated keys")
+    option("--compiled", type=int, default=40, help="small reads, repeated until they are compiled")
     option("--schedules", type=int, default=150, help="schedules of two or three clients")
     option("--workloads", type=int, default=45, help="statements and batches whose cost counts")
     option("--roles", type=int, default=50, help="role scripts whose effect is compared")
