@@ -625,6 +625,7 @@ class Lifecycle:
             return Facts(
                 own=self.node_id,
                 trouble=seen.trouble or "it has not joined a cluster yet",
+                disks={self.node_id: seen.storage_state},
                 damage=seen.damage,
             )
         return await self._diagnostics.facts(is_shown)

@@ -8,7 +8,7 @@ from typing import Final, get_args
 
 import msgspec
 
-from cluster_core.common.types import NodeId, name_of
+from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics import (
     backups,
     caches,
@@ -95,7 +95,7 @@ _NAMED_MAX: Final = 3
 def issues_in(facts: Facts) -> list[Issue]:
     """Return all issues, most severe first."""
     if facts.trouble is not None:
-        return [*damage.store_damaged(facts)] or [_not_joined(facts.own, facts.trouble)]
+        return [*damage.store_damaged(facts)] or [_not_joined(facts)]
     databases = {name: replace(facts, **own) for name, own in (facts.databases or {}).items()}
     found: list[Issue] = []
     for rule in _RULES:
@@ -128,12 +128,19 @@ def _in_databases(rule: _Rule, databases: dict[str, Facts]) -> Iterator[Issue]:
         )
 
 
-def _not_joined(own: NodeId, trouble: str) -> Issue:
+def _not_joined(facts: Facts) -> Issue:
+    name = name_of(facts.own)
+    if facts.disks.get(facts.own) == "full":
+        action = f"Free disk space on {name}; it then opens its store without a restart"
+        command = "kotoba status"
+    else:
+        action = "Start the servers that it waits for, or follow the advice in the message"
+        command = "kotoba-cluster --help"
     return Issue(
         code="not_joined",
         severity="critical",
-        summary=f"{name_of(own)} is not serving: {trouble}",
-        action="Start the servers that it waits for, or follow the advice in the message",
-        command="kotoba-cluster --help",
-        nodes=[name_of(own)],
+        summary=f"{name} is not serving: {facts.trouble}",
+        action=action,
+        command=command,
+        nodes=[name],
     )

@@ -561,6 +561,13 @@ def _parse(command: Any, arguments: list[str]) -> None:
         assert getattr(command, "invoke_without_command", True), "a command of it is needed"
 
 
+@pytest.mark.parametrize(("disk", "advice"), [("full", "Free disk space"), ("ok", "Start the")])
+def test_the_advice_for_a_server_that_has_not_joined_depends_on_its_disk(disk, advice):
+    (issue,) = issues_in(Facts(own="node1", trouble="a reason", disks={"node1": disk}))
+    assert issue.code == "not_joined"
+    assert issue.action.startswith(advice)
+
+
 def test_issues_are_plain_data() -> None:
     (issue,) = issues_in(replace(WELL, leader=None))
     assert msgspec.convert(msgspec.to_builtins(issue), Issue) == issue
