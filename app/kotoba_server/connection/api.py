@@ -108,13 +108,18 @@ class Api:
         return sha256(f"{self.cluster_id}/{self._database_id}".encode()).hexdigest()
 
     async def wait_for_cluster(self) -> None:
-        """Wait until ``graph_id`` is known. A server has none while its cluster is forming."""
+        """Wait until ``graph_id`` is known. A server has none without its store and cluster."""
 
-        def forming(answer: ApiResponse) -> str | None:
-            return None if answer.json()["cluster_id"] else "the cluster is still forming"
+        def obstacle(answer: ApiResponse) -> str | None:
+            status = answer.json()
+            if status["cluster_id"]:
+                return None
+            if (status.get("storage") or {}).get("state") == "full":
+                return f"the disk of {status['node_id']} is full"
+            return "the cluster is still forming"
 
         if not self.cluster_id:
-            self.status = (await self.request("GET", _STATUS, unsettled=forming)).json()
+            self.status = (await self.request("GET", _STATUS, unsettled=obstacle)).json()
             self.cluster_id = self.status["cluster_id"]
         await self.follow_alias()
 

@@ -91,6 +91,14 @@ def test_an_import_waits_for_the_id_of_a_forming_cluster(node, people, monkeypat
     ledger.close()
 
 
+@pytest.mark.full
+def test_an_import_names_the_full_disk_that_keeps_a_store_closed(node, people, monkeypatch, capsys):
+    status = node._status() | {"cluster_id": None, "node_id": "n1", "storage": {"state": "full"}}
+    monkeypatch.setattr(node, "_status", lambda: status)
+    assert kotoba(node, "import", f"--nodes={people}", "--patience-s=1") == 1
+    assert "the disk of n1 is full" in capsys.readouterr().err
+
+
 def test_edges_can_follow_later_with_the_same_state(
     node: FakeNode, people: Path, knows: Path, tmp_path: Path
 ) -> None:
