@@ -65,6 +65,10 @@ class Meter:
             if text := self.text(self._position):
                 print(f"{self._name}: {text}", file=sys.stderr, flush=True)
 
+    def revise(self, position: float) -> None:
+        """Go back to ``position``, if the work has turned out to be larger."""
+        self._position, self._base = min(position, self._position), min(position, self._base)
+
     def waiting(self, why: str) -> None:
         """Report that the cluster is not making progress, at a limited rate."""
         now = time.monotonic()

@@ -297,6 +297,7 @@ def _job_status(
 
 def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
     span = backup.span
+    whole = backup.partitions_done / partition_count
     return BackupStatus(
         number=backup.number,
         state=backup.state,
@@ -310,7 +311,7 @@ def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
         rows=backup.rows,
         bytes=backup.size,
         detail=backup.detail,
-        progress=max(backup.progress, backup.partitions_done / partition_count),
+        progress=backup.progress if backup.progress and whole < 1 else whole,
     )
 
 

@@ -32,7 +32,7 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.job_table import PartitionProgress
 from cluster_core.jobs.backup.jobs import BackupJob
-from cluster_core.jobs.backup.positions import fraction_before
+from cluster_core.jobs.backup.positions import fraction_before, fraction_of_all
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest, SegmentResult
 from cluster_core.jobs.backup.sources import Part
 from cluster_core.replication.router import Router
@@ -117,10 +117,14 @@ class BackupCopier:
 
     @property
     def progress(self) -> float:
-        """The estimated fraction that is copied, if all partitions are of one size."""
+        """The estimated fraction that is copied. It falls when a larger database begins."""
         pairs = zip(self.copied, self._partitions, strict=True)
-        done = sum(fraction_before(own.position, part.after, part.upto) for own, (part, _) in pairs)
-        return done / len(self.copied)
+        return fraction_of_all(
+            [
+                (own.rows, fraction_before(own.position, part.after, part.upto))
+                for own, (part, _) in pairs
+            ]
+        )
 
     async def _copy(self, numbers: Iterator[int]) -> None:
         for number in numbers:

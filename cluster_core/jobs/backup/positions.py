@@ -13,12 +13,13 @@ carry that state, and servers below cluster version 13 would take both for the e
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.storage import keys
 
-__all__ = ["SECOND_PASS", "fraction_before", "in_first_pass", "split_deferred"]
+__all__ = ["SECOND_PASS", "fraction_before", "fraction_of_all", "in_first_pass", "split_deferred"]
 
 _DEFERRING: Final = b"F"
 SECOND_PASS: Final = b"G"
@@ -51,3 +52,13 @@ def fraction_before(position: bytes | None, after: Timestamp | None, upto: Times
         return int.from_bytes(position[1 : 1 + ID_BYTES]) / (1 << 8 * ID_BYTES)
     written = int.from_bytes(position[1 : 1 + keys.TIMESTAMP_BYTES])
     return (written - after) / (upto - after)
+
+
+def fraction_of_all(partitions: Sequence[tuple[int, float]]) -> float:
+    """Estimate the fraction of a backup, from each partition's rows and :func:`fraction_before`.
+
+    Databases differ in size, so a partition that has not begun counts like the largest that has.
+    """
+    sizes = [rows / fraction for rows, fraction in partitions if fraction > 0]
+    total = sum(sizes) + max(sizes, default=0) * (len(partitions) - len(sizes))
+    return min(sum(rows for rows, _ in partitions) / total, 1.0) if total else 0.0

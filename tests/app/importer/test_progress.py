@@ -71,3 +71,13 @@ def test_a_phase_of_long_steps_shows_its_time_instead_of_a_rate_of_zero(
         "checking: 1:00 so far, estimating the time left",
         "checking: 8 partitions, 14:00 left",
     ]
+
+
+def test_a_revised_estimate_shows_the_time_left_again(monkeypatch, capsys):
+    meter = Meter(None)
+    meter.begin("backup", 1.0)
+    meter.advance(1.0, 0)
+    monkeypatch.setattr("kotoba_server.importer.progress._LINE_EVERY_S", 0)
+    meter.revise(0.1)
+    meter.advance(0.1, 5)
+    assert capsys.readouterr().err.endswith(" left\n")

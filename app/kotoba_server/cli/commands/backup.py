@@ -97,6 +97,7 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
             return job, backup
         # An older server reports only whole partitions. Waiting to start does not affect the rate.
         done = backup.get("progress", backup["partitions_done"] / backup["partition_count"])
+        meter.revise(done)
         meter.advance(done, backup["rows"] - meter.rows, free=backup["state"] != "copying")
         for detail in (one["detail"] for one in job["backups"] if one["ended_at"] is None):
             if detail:

@@ -16,7 +16,7 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import content_of, record_of, row_of, sum_of
 from cluster_core.jobs.archive.segments import SegmentBuilder
 from cluster_core.jobs.backup import scanner
-from cluster_core.jobs.backup.positions import fraction_before, in_first_pass
+from cluster_core.jobs.backup.positions import fraction_before, fraction_of_all, in_first_pass
 from cluster_core.jobs.backup.scanner import BackupScanner
 from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX
 from cluster_core.storage import MemoryEngine, keys
@@ -136,3 +136,9 @@ def test_a_position_tells_how_much_of_its_partition_is_copied():
     assert [fraction_before(position, None, 9) for position in full] == [0, 0, 0.25, 0.25, 1, 1]
     increment = (b"", keys.change(1, 15, bytes(8))[2:], b"Wkey", b"\xffDkey")
     assert [fraction_before(position, 10, 20) for position in increment] == [0, 0.5, 1, 1]
+
+
+def test_an_empty_database_does_not_count_as_progress():
+    empty = [(0, 1.0)] * 64
+    assert fraction_of_all(empty) == fraction_of_all([(0, 0.0)]) == 0
+    assert fraction_of_all([*empty, (100, 1.0), (50, 0.5), (0, 0.0), (0, 0.0)]) == 150 / 400
