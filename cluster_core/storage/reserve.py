@@ -9,11 +9,14 @@ itself full before it releases any of the reserve, and until it holds all of it 
 
 from __future__ import annotations
 
+import logging
 import os
 from contextlib import suppress
 from typing import Final
 
 __all__ = ["Reserve", "ReserveFile", "capacity_bytes", "free_bytes", "reserve_size"]
+
+log = logging.getLogger("kotoba.storage")
 
 SLICES: Final = 4
 _RESERVE: Final = "RESERVE"
@@ -72,7 +75,12 @@ class ReserveFile:
 
     def look(self) -> bool:
         """Resize the file for the current free space, and return ``Engine.has_room``."""
-        self._hold(self.reserve.look(free_bytes(self._folder)))
+        had_room, free = self.reserve.has_room, free_bytes(self._folder)
+        self._hold(self.reserve.look(free))
+        if had_room and not self.reserve.has_room:
+            log.warning("the disk has only %d MiB free, so this server refuses writes", free >> 20)
+        elif self.reserve.has_room and not had_room:
+            log.info("the disk has room for writes again")
         return self.reserve.has_room
 
     def room_bytes(self) -> int:
