@@ -14,6 +14,7 @@ import numpy as np
 
 from cluster_core.cypher.runtime.compiled import relational
 from cluster_core.cypher.runtime.compiled.source import Name, Source, Unsupported
+from cluster_core.cypher.runtime.context import BATCH
 
 __all__ = ["EDGES", "TAGS", "VERTICES", "Column", "Relation"]
 
@@ -109,6 +110,7 @@ class Relation:
                 values = self.values(first), other.values(second)
                 slots[slot] = Column(source.assign("{} + {}", *values, is_pure=True))
         self.slots, self.count = slots, source.assign("{} + {}", self.count, other.count)
+        source.call(relational.require_at_most, self.count, source.constant(BATCH))
         self.has_nulls = True
 
     def nulls(self, like: Column) -> Column:

@@ -317,6 +317,24 @@ async def test_costly_work_that_the_operators_skip_is_declined(hub_read, runs, c
     assert runs == {result: 1}
 
 
+PAIRS = "MATCH (p)-->(f) MATCH (p)-->(g)"
+
+
+@pytest.mark.parametrize("item", ["g.n", "any(item IN [g.n, 0] WHERE 20 / item > 0)"])
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "CALL (p) { " + " UNION ALL ".join([f"{PAIRS} RETURN g"] * 3) + " }",
+        f"{PAIRS} OPTIONAL MATCH (g {{n: 1}})<--(h) OPTIONAL MATCH (h)-->() "
+        "OPTIONAL MATCH (g {n: 2})<--(i) OPTIONAL MATCH (i)-->()",
+    ],
+    ids=["union", "optional"],
+)
+async def test_more_rows_than_a_batch_holds_are_declined(hub, runs, rest, item):
+    await compare(hub, f"MATCH (p:Hub {{id: 1}}) {rest} RETURN {item}")
+    assert runs == {"declined": 1}
+
+
 async def test_a_compiled_read_waits_for_no_slow_match(hub_read, runs, monkeypatch):
     monkeypatch.setattr(Matcher, "finish", None)
     await hub_read("(f.name =~ $pattern) = true", pattern=r"(a|aa)+\1")
