@@ -102,6 +102,7 @@ class ExpressionGenerator(ABC):
                 tags = self.subquery(subplan).numbers(subplan.tag, TAGS)
                 return Column(source.call(relational.counted, tags, rows.count))
             case loops.Quantifier(listed, slot, _, condition):
+                source.assign("reader.require_few_items({})", self.values(listed))
                 return self._vectorized(evaluator, _slots_of(listed, condition) - {slot})
         if (leaf := self._leaf(plain := _plain(evaluator))) is not None:
             return leaf

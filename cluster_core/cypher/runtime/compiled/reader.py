@@ -218,6 +218,10 @@ class Reader(Stage):
         batch = ColumnBatch(count, len(self.seed), columns)
         return (await evaluator.vector(self.run, batch)).values() if count else []
 
+    def require_few_items(self, lists: list[Datum]) -> None:
+        """Bound a loop, which also runs for the rows that the operators skip by ``LIMIT``."""
+        require_at_most(sum(len(items) for items in lists if type(items) is list), ROWS_MAX)
+
     def maps(self, keys: list[str], entries: list[list[Datum]]) -> list[Datum]:
         require_at_most(len(keys) * len(entries[0]), _ENTRIES_MAX)
         rows = zip(*entries, strict=True)

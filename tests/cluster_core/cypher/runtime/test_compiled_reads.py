@@ -335,6 +335,13 @@ async def test_more_rows_than_a_batch_holds_are_declined(hub, runs, rest, item):
     assert runs == {"declined": 1}
 
 
+@pytest.mark.parametrize(("length", "result"), [(5, "compiled"), (100, "declined")])
+async def test_a_quantifier_over_many_items_is_declined(hub, runs, length, result):
+    statement = "MATCH (:Hub {id: 1})-->(f) RETURN any(item IN $items WHERE item = f.n)"
+    await compare(hub, statement, items=list(range(length)))
+    assert runs == {result: 1}
+
+
 async def test_a_compiled_read_waits_for_no_slow_match(hub_read, runs, monkeypatch):
     monkeypatch.setattr(Matcher, "finish", None)
     await hub_read("(f.name =~ $pattern) = true", pattern=r"(a|aa)+\1")
