@@ -102,15 +102,31 @@ class ExpressionGenerator(ABC):
                 tags = self.subquery(subplan).numbers(subplan.tag, TAGS)
                 return Column(source.call(relational.counted, tags, rows.count))
             case loops.Quantifier(listed, slot, _, condition):
+                self._require_column_reads(_plain(condition))
                 source.assign("reader.require_few_items({})", self.values(listed))
                 return self._vectorized(evaluator, _slots_of(listed, condition) - {slot})
-        if (leaf := self._leaf(plain := _plain(evaluator))) is not None:
+        self._require_column_reads(plain := _plain(evaluator))
+        if (leaf := self._leaf(plain)) is not None:
             return leaf
         operands: list[Name] = []
         whole = source.constant(Plain(self._closure(plain, operands), plain.size, plain.makes))
         return Column(
             source.assign("await reader.evaluate({}, {})", whole, source.list_of(operands))
         )
+
+    def _require_column_reads(self, plain: Plain) -> None:
+        """Refuse a property of a computed value, which may be an entity from a list or a map.
+
+        Its record would be loaded, a relationship's from the store. The operators read a column.
+        """
+        if plain.is_constant:
+            return
+        match plain.expression:
+            case tree.Property(subject) if not isinstance(subject, tree.Property):
+                if not self._entity(subject):
+                    raise Unsupported
+        for operand in plain.operands.values():
+            self._require_column_reads(_plain(operand))
 
     def _leaf(self, plain: Plain) -> Column | None:
         """Return the column of an expression that needs no closure for each row."""

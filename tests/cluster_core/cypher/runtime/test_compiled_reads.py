@@ -248,6 +248,9 @@ async def test_a_key_that_no_value_index_lists_is_declined(node, runs, key):
         "-->(f) RETURN any(item IN f.list WHERE rand() < 2)",
         "-->(f) RETURN rand() < 2",
         "-->(f) RETURN [item IN f.list | item + 1]",
+        "-[r]->() WITH collect(r) AS found RETURN all(item IN found WHERE item.w = 1)",
+        "-[r]->() WITH collect(r) AS found RETURN head(found).w",
+        "-[r]->() WITH {link: r} AS entry RETURN entry.link.w",
         "-->(f) SET f.n = f.n RETURN f.n",
     ],
 )
