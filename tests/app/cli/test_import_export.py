@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -200,7 +201,8 @@ def test_a_full_state_disk_is_a_one_line_error_and_the_import_resumes(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     def full(*_: object) -> None:
-        raise sqlite3.OperationalError("database or disk is full")
+        with closing(sqlite3.connect(":memory:")) as database:
+            database.executescript("PRAGMA max_page_count = 1; CREATE TABLE t (a)")
 
     people.write_text(":ID\np1\np2\np3\n")
     with monkeypatch.context() as broken:

@@ -128,7 +128,8 @@ def resumable(state: Path) -> Iterator[None]:
     except (LedgerFailed, BadSource) as error:
         raise CommandFailed(str(error), exit_code=2) from None
     except sqlite3.OperationalError as error:
-        advice = "free some space there, and " if "disk is full" in str(error) else ""
+        is_full = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+        advice = "free some space there, and " if is_full else ""
         raise CommandFailed(f"{state}: {error}; {advice}{_RESUME}") from None
 
 
