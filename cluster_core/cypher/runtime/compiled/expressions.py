@@ -18,6 +18,7 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.runtime.compiled import relational
 from cluster_core.cypher.runtime.compiled.relation import TAGS, VERTICES, Column, Relation
 from cluster_core.cypher.runtime.compiled.source import Name, Source, Unsupported
+from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions import loops
 from cluster_core.cypher.runtime.expressions.closures import (
     Closure,
@@ -34,6 +35,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import (
 )
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Objects
+from cluster_core.cypher.values import Datum, Element
 
 __all__ = ["ExpressionGenerator", "constant_of"]
 
@@ -67,6 +69,27 @@ def _slots_of(*evaluators: Evaluator) -> set[int]:
     return slots
 
 
+def _is_conditional(expression: tree.Expression | None) -> bool:
+    """Return True if the operators evaluate some operands only for some rows."""
+    return isinstance(expression, tree.Connective | tree.Case) or (
+        isinstance(expression, tree.Call) and expression.name == "coalesce"
+    )
+
+
+def _unless_entity(subject: Closure) -> Closure:
+    """Decline if the subject of a property turns out to be an entity from a list or a map.
+
+    Its record would be loaded, a relationship's from the store. The operators read a column.
+    """
+
+    def checked(row: Row, run: ExecutionContext) -> Datum:
+        if isinstance(value := subject(row, run), Element):
+            raise relational.Declined
+        return value
+
+    return checked
+
+
 class ExpressionGenerator(ABC):
     def __init__(self, *, is_tracked: bool) -> None:
         self.source = source = Source()
@@ -83,6 +106,8 @@ class ExpressionGenerator(ABC):
             case Plain(expression=tree.Connective("AND")) if not self.is_tracked:
                 terms = list(_plain(condition).operands.values())
         self.rows.select(self.source.call(relational.passing, *map(self.values, terms)))
+        if len(terms) > 1:
+            self.source.assign("reader.require_short_values()")
 
     def values(self, evaluator: Evaluator) -> Name:
         return self.rows.values(self.column(evaluator))
@@ -105,8 +130,7 @@ class ExpressionGenerator(ABC):
                 self._require_column_reads(_plain(condition))
                 source.assign("reader.require_few_items({})", self.values(listed))
                 return self._vectorized(evaluator, _slots_of(listed, condition) - {slot})
-        self._require_column_reads(plain := _plain(evaluator))
-        if (leaf := self._leaf(plain)) is not None:
+        if (leaf := self._leaf(plain := _plain(evaluator))) is not None:
             return leaf
         operands: list[Name] = []
         whole = source.constant(Plain(self._closure(plain, operands), plain.size, plain.makes))
@@ -115,10 +139,7 @@ class ExpressionGenerator(ABC):
         )
 
     def _require_column_reads(self, plain: Plain) -> None:
-        """Refuse a property of a computed value, which may be an entity from a list or a map.
-
-        Its record would be loaded, a relationship's from the store. The operators read a column.
-        """
+        """Refuse a property of a computed value, where :func:`_unless_entity` cannot check it."""
         if plain.is_constant:
             return
         match plain.expression:
@@ -151,7 +172,7 @@ class ExpressionGenerator(ABC):
                 column = self._comparison(operator, *map(self.column, plain.operands.values()))
             case tree.MapOf() | tree.MapProjection() as literal:
                 column = self._map(plain, literal)
-            case tree.Connective() | tree.Case() | tree.Call("coalesce") if self.is_tracked:
+            case expression if self.is_tracked and _is_conditional(expression):
                 column = self._vectorized(plain, _slots_of(plain))
         return column
 
@@ -179,6 +200,8 @@ class ExpressionGenerator(ABC):
     def _vectorized(self, evaluator: Evaluator, slots: set[int]) -> Column:
         """Leave an expression to its evaluator, on a batch with ``slots``."""
         source, pairs = self.source, []
+        if type(evaluator) is Plain:
+            self._require_column_reads(evaluator)
         for slot in sorted(slots):
             if (column := self.rows.slot(slot)).is_entity and column.table:
                 vector = source.assign("reader.entities({}, {})", column.table, column.variable)
@@ -206,7 +229,12 @@ class ExpressionGenerator(ABC):
 
         if plain.expression is None or self._needs_operators(plain.expression):
             raise Unsupported
-        return closure_of(plain.expression, closure)
+        if isinstance(plain.expression, tree.Property):
+            return closure_of(plain.expression, lambda subject: _unless_entity(closure(subject)))
+        whole = closure_of(plain.expression, closure)
+        if _is_conditional(plain.expression):
+            self.source.assign("reader.require_short_values()")
+        return whole
 
     def _needs_operators(self, expression: tree.Expression) -> bool:
         """A declined run would draw random values twice. The others have kernels that read

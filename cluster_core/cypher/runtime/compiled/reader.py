@@ -55,8 +55,10 @@ VALUE_BYTES_MAX: Final = 1 << 20
 A run computes whole columns, even for rows that the operators skip by ``AND``, ``CASE`` or
 ``LIMIT``. That pays only while each value is cheap.
 """
-_ENTRIES_MAX: Final = 2_000
-"""The entries of the maps in one column, which are built without yielding."""
+_SKIPPABLE_BYTES_MAX: Final = 64 << 10
+"""The long values of a run with a conditional. Reading so many in vain costs what the run saves."""
+_ENTRIES_MAX: Final = 500
+"""The entries of the maps in one column. The operators build only the maps that a slice keeps."""
 _HOP_WORK: Final = 30
 _SCALAR_TAGS: Final = frozenset(
     (properties.INTEGER, properties.FLOAT, properties.BOOLEAN, properties.STRING)
@@ -221,6 +223,9 @@ class Reader(Stage):
     def require_few_items(self, lists: list[Datum]) -> None:
         """Bound a loop, which also runs for the rows that the operators skip by ``LIMIT``."""
         require_at_most(sum(len(items) for items in lists if type(items) is list), ROWS_MAX)
+
+    def require_short_values(self) -> None:
+        require_at_most(self.run.passing_bytes, _SKIPPABLE_BYTES_MAX)
 
     def maps(self, keys: list[str], entries: list[list[Datum]]) -> list[Datum]:
         require_at_most(len(keys) * len(entries[0]), _ENTRIES_MAX)

@@ -249,14 +249,28 @@ async def test_a_key_that_no_value_index_lists_is_declined(node, runs, key):
         "-->(f) RETURN rand() < 2",
         "-->(f) RETURN [item IN f.list | item + 1]",
         "-[r]->() WITH collect(r) AS found RETURN all(item IN found WHERE item.w = 1)",
-        "-[r]->() WITH collect(r) AS found RETURN head(found).w",
-        "-[r]->() WITH {link: r} AS entry RETURN entry.link.w",
         "-->(f) SET f.n = f.n RETURN f.n",
     ],
 )
 async def test_other_plans_are_not_compiled(node, runs, rest):
     assert await rows_of(node, START + rest, id=1)
     assert not runs
+
+
+@pytest.mark.parametrize(
+    ("rest", "result"),
+    [
+        ("-[r]->() WITH collect(r) AS found RETURN head(found).w", "declined"),
+        ("-[r]->() WITH {link: r} AS entry RETURN entry.link.w", "declined"),
+        ("-->(f) WITH f.day AS day RETURN day.year, date(day).month", "compiled"),
+        ("-->(f) WITH {day: f.day} AS entry RETURN entry.day.year", "compiled"),
+    ],
+)
+async def test_a_property_of_a_computed_value_is_declined_only_for_an_entity(
+    node, runs, rest, result
+):
+    await compare(node, START + rest, id=1)
+    assert runs == {result: 1}
 
 
 class OtherView(GraphView):
@@ -303,6 +317,7 @@ async def hub(patient_statements):
         statement = """MATCH (hub:Hub {id: 1}) UNWIND range(1, 20) AS n
             CREATE (hub)-[:HAS]->({n: n, name: left($text, 60) + n, text: $text + n})"""
         await rows_of(node, statement, text="a" * 100_000)
+        await rows_of(node, "MATCH ()-->(f) SET f.vector = [i IN range(1, 600) | sin(i)]")
         await resample(node)
         yield node
 
@@ -317,6 +332,27 @@ async def hub(patient_statements):
 )
 async def test_costly_work_that_the_operators_skip_is_declined(hub_read, runs, condition, result):
     await hub_read(condition)
+    assert runs == {result: 1}
+
+
+@pytest.mark.parametrize(
+    ("rest", "result"),
+    [
+        ("RETURN [(p)-->(f) | f.vector]", "compiled"),
+        ("RETURN [(p)-->(f) | CASE WHEN f.n < 0 THEN f.vector END]", "declined"),
+        ("OPTIONAL MATCH (p)-->(f) RETURN coalesce(f.n, f.vector)", "declined"),
+        ("MATCH (p)-->(f) WITH f SKIP 1 WHERE f.n < 0 AND f.vector[0] > 0 RETURN 1", "declined"),
+    ],
+)
+async def test_long_values_are_declined_where_the_operators_may_skip_them(hub, runs, rest, result):
+    await compare(hub, f"MATCH (p:Hub {{id: 1}}) {rest}")
+    assert runs == {result: 1}
+
+
+@pytest.mark.parametrize(("width", "result"), [(25, "compiled"), (26, "declined")])
+async def test_many_map_entries_are_declined(hub, runs, width, result):
+    entries = ", ".join(f"key{number}: f.n" for number in range(width))
+    await compare(hub, f"MATCH (p:Hub {{id: 1}}) RETURN [(p)-->(f) | {{{entries}}}][..2]")
     assert runs == {result: 1}
 
 
