@@ -59,6 +59,15 @@ _TWO_HOPS: Final = _read(
     f"{_CUSTOMER}-[:PLACED]->(o:Purchase)-[:INCLUDES]->(p:Product) "
     "RETURN p.title, o.day ORDER BY o.day DESC LIMIT 10"
 )
+_WITH_RELATIONSHIPS: Final = _read(
+    f"{_CUSTOMER} RETURN c {{.*, labels: labels(c), element: elementId(c), "
+    "purchases: [(c)-[:PLACED]->(o:Purchase) | o {.id, .cents, element: elementId(o)}]}"
+)
+_WITH_SUBQUERY: Final = _read(
+    f"{_CUSTOMER} CALL {{ WITH c MATCH (c)-[:PLACED]->(o:Purchase) "
+    "WITH o {.id, .cents} AS purchase RETURN collect(purchase) AS purchases } "
+    "RETURN c {.name, purchases: purchases}"
+)
 _UPDATE: Final = _write(f"{_CUSTOMER} SET c.logins = coalesce(c.logins, 0) + 1 RETURN c.logins")
 _CREATE: Final = _write(
     f"{_CUSTOMER} CREATE (c)-[:PLACED]->"
@@ -92,6 +101,10 @@ WORKLOADS: Final = (
     Workload("read", "Read in write mode", (_write(*_BY_KEY.statements),)),
     Workload("read", "One hop", (_ONE_HOP,)),
     Workload("read", "Two hops", (_TWO_HOPS,)),
+    Workload("compiled", "Pattern comprehension", (_WITH_RELATIONSHIPS,)),
+    Workload("compiled", "Collecting subquery", (_WITH_SUBQUERY,)),
+    Workload("compiled", "Comprehension in write mode", (_write(*_WITH_RELATIONSHIPS.statements),)),
+    Workload("compiled", "Two hops in write mode", (_write(*_TWO_HOPS.statements),)),
     Workload("write", "Update by key", (_UPDATE,), "MATCH (c:Customer) RETURN sum(c.logins)"),
     Workload("write", "Node with relationship", (_CREATE,), "MATCH (o:Purchase) RETURN count(o)"),
     Workload("write", "Merge a relationship", (_MERGE_RELATIONSHIP,)),
