@@ -326,27 +326,30 @@ class Reads:
 
     def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
         replicas, here, servers = self._router.replicas, self._router.node_id, {}
+        tables = self._router.tables
         for partition in partitions:
             replica = replicas.get(partition + FIRST_PARTITION_GROUP)
             if replica is not None and replica.failed is None:
-                index = point.applied.get(partition)
-                must_wait = index is not None and (replica.applied < index or replica.intents)
-                servers[partition] = self._node_to_wait_at(replica) if must_wait else here
+                table = tables.get(replica.group)
+                stays = table is None or replica.id in table.voters or replica.id in table.learners
+                is_steady = stays and replica.mode.name != "restoring"
+                servers[partition] = here if is_steady else self._node_beside(replica, point)
             elif partition in point.applied or point.skip_intents:
                 servers[partition] = self._node_with(partition)
             else:
                 raise NoLeader(f"{self._title(partition)} moved away before it was read; ask again")
         return servers
 
-    def _node_to_wait_at(self, replica: Replica) -> NodeId:
-        """This server, or the leader if ``replica`` is moving away.
+    def _node_beside(self, replica: Replica, point: ReadPoint) -> NodeId:
+        """This server, or the leader if a read would wait for a leaving or restoring ``replica``.
 
         A replica gets no more entries once its leader has removed it, and learns of that only from
-        the partition table. A read would wait until then.
+        the partition table. A read would wait until then. A replica that lags behind the end of a
+        restore would refuse the read.
         """
-        table, leader = self._router.tables.get(replica.group), replica.leader
-        is_leaving = table is not None and replica.id not in table.wanted
-        return leader if is_leaving and leader is not None else self.node_id
+        index = point.applied.get(replica.group - FIRST_PARTITION_GROUP)
+        must_wait = index is not None and (replica.applied < index or replica.intents)
+        return replica.leader if must_wait and replica.leader is not None else self.node_id
 
     def _node_with(self, partition: int) -> NodeId:
         """Another server with a replica, preferably the leader."""

@@ -22,6 +22,7 @@ from tests.simulation.schedules import database_backups
 from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.databases import ONE_PARTITION, create, drop, finish
 from tests.simulation.schedules.restoring import backed_up
+from tests.simulation.schedules.steps import silence
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -56,6 +57,34 @@ def test_the_restore_of_one_database_survives_crashes(schedule, seed):
 )
 def test_all_databases_are_kept_under_faults(schedule, seed):
     run(schedule, seed)
+
+
+def test_a_restored_database_is_served_beside_a_replica_that_has_not_opened_it():
+    async def scenario(world):
+        site = await Site(world).start(shop=1)
+        graphs = await site.save()
+        site.target.delay_s = 0.1
+        await site.restore(database="copy", source_database="shop")
+        await asyncio.sleep(0.1)
+        (group,) = world.nodes[0].cluster.node.database_catalog.find("copy").partitions.groups
+
+        def followers():
+            found = ((node, node.cluster.node.host.replicas.get(group)) for node in world.nodes)
+            return [
+                (node, replica)
+                for node, replica in found
+                if replica and replica.mode.name == "restoring" and not replica.is_leader
+            ]
+
+        await world.until(followers, 10, "a follower has begun the restore")
+        follower, replica = followers()[0]
+        silence(world, towards=follower).add(group)
+        await site.restored("copy")
+        await asyncio.sleep(0.2)  # until the follower's catalog has the database as online
+        assert await graph_of(follower, "copy") == graphs["shop"]
+        assert replica.mode.name == "restoring"
+
+    run(scenario)
 
 
 def test_a_job_keeps_its_choice_of_databases_until_it_is_changed():
