@@ -248,7 +248,9 @@ class MemoryEngine:
         self._journal.append(batch)  # even if it fails: a failed write may be on disk
         self._written += 1
         self._check_fault(sum([len(key) + len(value or b"") for _, key, value, _ in batch.changes]))
-        self._show(batch)
+        for scan in list(self._scans):  # the order is arbitrary and has no effect
+            scan.freeze()
+        self._families.apply(batch)
 
     def _ingest(self, table: bytes) -> None:
         """Put a file on the disk, ahead of the unsynced batches."""
@@ -258,10 +260,7 @@ class MemoryEngine:
         if self.disk.on_ingestion is not None:
             self.disk.on_ingestion(batch.changes[0][1])
         self.disk.families.apply(batch)
-        self._show(batch)
-
-    def _show(self, batch: MemoryBatch) -> None:
-        for scan in list(self._scans):  # the order is arbitrary and has no effect
+        for scan in list(self._scans):
             scan.freeze()
         self._families.apply(batch)
 
