@@ -463,7 +463,7 @@ class Writes(Protocol):
         ...
 
     def count_superseded(self, *, properties: int = 0, labels: int = 0) -> None:
-        """Count writes that a later row overwrites. Each label was both added and removed."""
+        """Correct the counts for writes that a later row undoes. A label is added and removed."""
         ...
 
     def count_ignored(self, properties: Mapping[str, Value]) -> None:

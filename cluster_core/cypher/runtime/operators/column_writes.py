@@ -15,7 +15,7 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder, assignments
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.values import Datum, Element, Node
 
 __all__ = ["are_plain", "assign_all", "create_all", "is_worthwhile"]
@@ -71,16 +71,20 @@ async def assign_all(
     """Set the properties of live, loaded ``subjects``. With ``orders``, they must be distinct."""
     if not await are_plain(run, maps, nulls=True):
         return False
-    requested = maps
+    before = [subject.current_properties() for subject in subjects] if orders else []
+    writes = []
     for order in orders:  # stamping a write twice does no harm
+        given = maps
         maps = [
-            order.properties(run, row, subject, given, replaces=replaces)
-            for row, subject, given in zip(rows, subjects, maps, strict=True)
+            order.properties(run, row, subject, own, replaces=replaces)
+            for row, subject, own in zip(rows, subjects, given, strict=True)
         ]
         if not await are_plain(run, maps, nulls=True):
             return False
+        writes.append((order, zip(before, given, maps, strict=True)))
     is_done = run.store.set_all_properties(subjects, maps, replace=replaces)
-    if is_done and orders and not replaces:
-        run.store.count_superseded(properties=assignments(requested) - assignments(maps))
+    for order, each in writes if is_done else ():
+        for row, subject, write in zip(rows, subjects, each, strict=True):
+            order.count(run, row, subject, write, replaces=replaces)
     await run.spend(_ROW_WORK * len(rows))
     return is_done

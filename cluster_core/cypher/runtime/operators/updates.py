@@ -34,7 +34,7 @@ from cluster_core.cypher.runtime.operators.column_writes import (
     is_worthwhile,
 )
 from cluster_core.cypher.runtime.operators.expand import make_paths
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder, assignments
+from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,
@@ -319,8 +319,8 @@ async def _set(
     for order in orders:
         given = properties
         properties = order.properties(run, row, subject, given, replaces=replaces)
-        if properties is not given and not replaces:
-            run.store.count_superseded(properties=assignments([given]) - assignments([properties]))
+        maps = subject.current_properties(), given, properties
+        order.count(run, row, subject, maps, replaces=replaces)
     if run.store.set_properties(subject, properties, replace=replaces):
         run.work += size_of(subject) // 128
 

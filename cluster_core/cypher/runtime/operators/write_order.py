@@ -8,10 +8,8 @@ clause wins, in whatever order they arrive. The counters include the writes that
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Iterable
 from dataclasses import dataclass
-from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -20,12 +18,13 @@ from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.write_history import WriteHistory
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import Numbers
 from cluster_core.cypher.values import Element, Node
 from cluster_core.graph.model.values import Value
 
-__all__ = ["DenseRank", "WriteOrder", "assignments"]
+__all__ = ["DenseRank", "WriteOrder"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
@@ -33,8 +32,6 @@ _Indexes: TypeAlias = dict[tuple[int | Element | None, ...], int]
 """An index in each of some sequences. A sequence is known by the start of its rows' positions."""
 _Stamps: TypeAlias = dict[_Key, _Indexes]
 """The latest rows that have written each key of an element."""
-_History: TypeAlias = list[tuple[list[int], bool]]
-"""The writes of one key in row order: each row's indexes, and whether it left the key present."""
 
 
 class WriteOrder(NamedTuple):
@@ -55,14 +52,14 @@ class WriteOrder(NamedTuple):
     ) -> list[str]:
         """Stamp and return the labels that no later row has set or removed."""
         stamps, own = self._stamps(run, node), self._indexes(row)
-        latest = []
+        history = self._history(run, node, "labels", node.current_labels())
+        latest, indexes = [], [*own.values()]
         for name in names:
-            history = self._history(run, node, (name,), was_present=name in node.current_labels())
             if _stamp(stamps, (name,), own):
-                history.append(([*own.values()], present))
                 latest.append(name)
-            elif _insert(history, own, present=present):
-                run.store.count_superseded(labels=1)
+            else:
+                run.store.count_superseded(labels=history.added_removals(indexes, {name: present}))
+            history.add(indexes, {name: present})
         return latest
 
     def properties(
@@ -76,7 +73,7 @@ class WriteOrder(NamedTuple):
     ) -> dict[str, Value]:
         """Stamp a write, and return it with the current values of what later rows have written.
 
-        Writing those again changes nothing. The caller counts the :func:`assignments` they replace.
+        Writing those again changes nothing. The caller passes both maps to :meth:`count`.
         """
         stamps, own = self._stamps(run, element), self._indexes(row)
         current = element.current_properties()
@@ -87,40 +84,54 @@ class WriteOrder(NamedTuple):
             later = [name for name in stamps if type(name) is str and _is_later(stamps, name, own)]
         else:
             later = [name for name in given if not _stamp(stamps, name, own)]
-            for name, value in given.items():
-                history = self._history(run, element, name, was_present=name in current)
-                if name not in later:
-                    history.append(([*own.values()], value is not None))
-                elif _insert(history, own, present=value is not None):
-                    run.store.count_superseded(properties=1)
         return given | {name: current.get(name) for name in later} if later else given
+
+    def count(
+        self,
+        run: ExecutionContext,
+        row: Row,
+        element: Element,
+        maps: tuple[dict[str, Value], dict[str, Value], dict[str, Value]],
+        *,
+        replaces: bool,
+    ) -> None:
+        """Count a write as it was given, where the store counts it as it is written. Call it once.
+
+        ``maps`` has the element's properties before it, and the given and the written ones.
+        """
+        before, given, written = maps
+        history = self._history(run, element, "keys", before)
+        indexes, presence = [*self._indexes(row).values()], _presence(given)
+        if written is not given:
+            due = sum(presence.values()) + history.added_removals(
+                indexes, presence, replaces=replaces
+            )
+            kept = _presence(written)
+            lost = (
+                name in before and not kept.get(name) for name in (before if replaces else kept)
+            )
+            run.store.count_superseded(properties=due - sum(kept.values()) - sum(lost))
+        history.add(indexes, presence, replaces=replaces)
 
     def _stamps(self, run: ExecutionContext, element: Element) -> _Stamps:
         by_element: dict[Element, _Stamps] = run.subqueries[self.group][0]
         return by_element.setdefault(element, {})
 
     def _history(
-        self, run: ExecutionContext, element: Element, key: _Key, *, was_present: bool
-    ) -> _History:
-        histories: dict[tuple[Element, _Key], _History] = run.subqueries[self.group][1]
-        return histories.setdefault((element, key), [([], was_present)])
+        self, run: ExecutionContext, element: Element, of: str, names: Iterable[str]
+    ) -> WriteHistory:
+        histories: dict[tuple[Element, str], WriteHistory] = run.subqueries[self.group][1]
+        if (history := histories.get((element, of))) is None:
+            history = histories[element, of] = WriteHistory(names)
+        return history
 
     def _indexes(self, row: Row) -> _Indexes:
         position = tuple(row[self.slot])
         return {position[:place]: position[place] for place in range(1, len(position), 2)}
 
 
-def assignments(maps: Iterable[dict[str, Value]]) -> int:
-    """Count the entries that set a property, rather than remove it."""
-    return sum(value is not None for given in maps for value in given.values())
-
-
-def _insert(history: _History, own: _Indexes, *, present: bool) -> bool:
-    """Add a superseded write. Return True if it adds or removes a key, which the next undoes."""
-    indexes = [*own.values()]
-    place = bisect_right(history, indexes, 1, len(history) - 1, key=itemgetter(0))
-    history.insert(place, (indexes, present))
-    return history[place - 1][1] == history[place + 1][1] != present
+def _presence(properties: dict[str, Value]) -> dict[str, bool]:
+    return {name: value is not None for name, value in properties.items()}
 
 
 def _stamp(stamps: _Stamps, key: _Key, own: _Indexes) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from random import Random
 
 import pytest
@@ -172,6 +173,9 @@ async def test_a_lone_create_in_foreach_sees_the_earlier_items(node, place):
     assert await value_of(node, "MATCH (n:Item) RETURN count(DISTINCT n.place)") == 3
 
 
+COUNTERS = ("properties_set", "labels_added", "labels_removed")
+
+
 def _clause(random, depth=0):
     subject, key, label = random.choice("xy"), random.choice("vw"), random.choice("AB")
     simple = [
@@ -187,6 +191,11 @@ def _clause(random, depth=0):
     body = " ".join(_clause(random, depth + 1) for _ in range(random.randint(1, 2)))
     items = f"range(1, (t + {random.randrange(3)}) % 3)"
     return f"FOREACH (item{depth} IN {items} | {body})"
+
+
+async def counted(node, statement, rows):
+    operations = (await node.execute_cypher(statement, {"rows": rows})).operations
+    return +Counter({name: getattr(operations, name) for name in COUNTERS})
 
 
 async def test_a_batch_of_events_equals_the_events_one_by_one(node):
@@ -206,12 +215,10 @@ async def test_a_batch_of_events_equals_the_events_one_by_one(node):
             for a, b in [random.sample([1, 2, 3], 2)]
         ]
         await rows_of(node, reset)
-        await rows_of(node, statement, rows=rows)
-        batched = await value_of(node, state)
+        batched = await counted(node, statement, rows), await value_of(node, state)
         await rows_of(node, reset)
-        for row in rows:
-            await rows_of(node, statement, rows=[row])
-        assert batched == await value_of(node, state), f"{statement} with {rows}"
+        counts = sum([await counted(node, statement, [row]) for row in rows], Counter())
+        assert batched == (counts, await value_of(node, state)), f"{statement} with {rows}"
 
 
 async def test_the_order_survives_a_lookup_on_the_column_cache():
