@@ -85,6 +85,6 @@ async def assign_all(
     is_done = run.store.set_all_properties(subjects, maps, replace=replaces)
     for order, each in writes if is_done else ():
         for row, subject, write in zip(rows, subjects, each, strict=True):
-            order.count(run, row, subject, write, replaces=replaces)
+            order.count_write(run, row, subject, write, replaces=replaces)
     await run.spend(_ROW_WORK * len(rows))
     return is_done

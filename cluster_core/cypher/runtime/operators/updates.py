@@ -320,7 +320,7 @@ async def _set(
         given = properties
         properties = order.properties(run, row, subject, given, replaces=replaces)
         maps = subject.current_properties(), given, properties
-        order.count(run, row, subject, maps, replaces=replaces)
+        order.count_write(run, row, subject, maps, replaces=replaces)
     if run.store.set_properties(subject, properties, replace=replaces):
         run.work += size_of(subject) // 128
 

@@ -73,7 +73,7 @@ class WriteOrder(NamedTuple):
     ) -> dict[str, Value]:
         """Stamp a write, and return it with the current values of what later rows have written.
 
-        Writing those again changes nothing. The caller passes both maps to :meth:`count`.
+        Writing those again changes nothing. The caller then calls :meth:`count_write`.
         """
         stamps, own = self._stamps(run, element), self._indexes(row)
         current = element.current_properties()
@@ -86,7 +86,7 @@ class WriteOrder(NamedTuple):
             later = [name for name in given if not _stamp(stamps, name, own)]
         return given | {name: current.get(name) for name in later} if later else given
 
-    def count(
+    def count_write(
         self,
         run: ExecutionContext,
         row: Row,
@@ -103,14 +103,9 @@ class WriteOrder(NamedTuple):
         history = self._history(run, element, "keys", before)
         indexes, presence = [*self._indexes(row).values()], _presence(given)
         if written is not given:
-            due = sum(presence.values()) + history.added_removals(
-                indexes, presence, replaces=replaces
-            )
-            kept = _presence(written)
-            lost = (
-                name in before and not kept.get(name) for name in (before if replaces else kept)
-            )
-            run.store.count_superseded(properties=due - sum(kept.values()) - sum(lost))
+            removals = history.added_removals(indexes, presence, replaces=replaces)
+            counted = _count_of(before, _presence(written), replaces=replaces)
+            run.store.count_superseded(properties=sum(presence.values()) + removals - counted)
         history.add(indexes, presence, replaces=replaces)
 
     def _stamps(self, run: ExecutionContext, element: Element) -> _Stamps:
@@ -132,6 +127,12 @@ class WriteOrder(NamedTuple):
 
 def _presence(properties: dict[str, Value]) -> dict[str, bool]:
     return {name: value is not None for name, value in properties.items()}
+
+
+def _count_of(before: dict[str, Value], written: dict[str, bool], *, replaces: bool) -> int:
+    """Return the assignments and removals that the store counts for a write."""
+    touched = before if replaces else written
+    return sum(written.values()) + sum(name in before and not written.get(name) for name in touched)
 
 
 def _stamp(stamps: _Stamps, key: _Key, own: _Indexes) -> bool:
