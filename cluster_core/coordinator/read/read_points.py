@@ -333,14 +333,14 @@ class Reads:
                 table = tables.get(replica.group)
                 stays = table is None or replica.id in table.voters or replica.id in table.learners
                 is_steady = stays and replica.mode.name != "restoring"
-                servers[partition] = here if is_steady else self._node_beside(replica, point)
+                servers[partition] = here if is_steady else self._here_or_leader(replica, point)
             elif partition in point.applied or point.skip_intents:
                 servers[partition] = self._node_with(partition)
             else:
                 raise NoLeader(f"{self._title(partition)} moved away before it was read; ask again")
         return servers
 
-    def _node_beside(self, replica: Replica, point: ReadPoint) -> NodeId:
+    def _here_or_leader(self, replica: Replica, point: ReadPoint) -> NodeId:
         """This server, or the leader if a read would wait for a leaving or restoring ``replica``.
 
         A replica gets no more entries once its leader has removed it, and learns of that only from

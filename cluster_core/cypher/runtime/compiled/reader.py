@@ -225,6 +225,7 @@ class Reader(Stage):
         require_at_most(sum(len(items) for items in lists if type(items) is list), ROWS_MAX)
 
     def require_short_values(self) -> None:
+        """Bound the values that a conditional has read, also for rows that the operators skip."""
         require_at_most(self.run.passing_bytes, _SKIPPABLE_BYTES_MAX)
 
     def maps(self, keys: list[str], entries: list[list[Datum]]) -> list[Datum]:
