@@ -26,12 +26,10 @@ from __future__ import annotations
 import asyncio
 import os
 from collections import deque
-from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from itertools import islice
 from time import monotonic, thread_time
-from typing import Any, Final
+from typing import Final
 from weakref import WeakSet
 
 from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
@@ -54,6 +52,7 @@ from cluster_core.storage.rocks_options import (
     WRITE_BUFFER_BYTES_MAX,
     table_options,
 )
+from cluster_core.storage.rocks_scan import RocksBulkScan, RocksScan, read_pairs, uncached_options
 from cluster_core.storage.scrub import Scrub, Scrubber
 from cluster_core.storage.sst import RocksSstWriter, SstFiles
 from cluster_core.storage.sst_exchange import RocksSstExchange
@@ -78,10 +77,6 @@ _STEPS_PER_SEEK: Final = 12
 """A seek takes as long as stepping over this many keys."""
 _STEPPED_MIN: Final = 8
 _SEEKING_CALLS: Final = 4
-_FETCH_MAX: Final = 64
-_FETCH_BYTES_MAX: Final = 1 << 20
-_BULK_FETCH_MAX: Final = 1_024
-_BULK_FETCH_BYTES_MAX: Final = 128 << 10
 _WRITE_BUFFER_SHARE: Final = 64
 """A memtable takes at most the disk size divided by this, so that the reserve has room for the SST
 files of two memtables.
@@ -176,7 +171,7 @@ class RocksEngine:
         self._seeking_calls = 0
         self._block_cache_bytes = block_cache_bytes
         self._total_order, self._within_prefix = _read_options()
-        self._scans: WeakSet[_Scan] = WeakSet()
+        self._scans: WeakSet[RocksScan] = WeakSet()
         self._looked_at = -LOOK_EVERY_S
         self._state: StorageState = "ok"
         self._damage: str | None = None
@@ -370,7 +365,7 @@ class RocksEngine:
                 pairs.append((key, value_of()))
         return len(prefixes)
 
-    def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> _Scan:
+    def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> RocksScan:
         """Open a point-in-time scan of ``[begin, end)``.
 
         Measured like :meth:`first`: 7.5 us for a vertex with three edges, including 2.6 for the
@@ -383,9 +378,9 @@ class RocksEngine:
         except Exception as error:
             raise self._read_failure(error) from error
 
-    def bulk_scan(self, family: int, begin: bytes, end: bytes) -> _BulkScan:
+    def bulk_scan(self, family: int, begin: bytes, end: bytes) -> RocksBulkScan:
         try:
-            scan = _BulkScan(self, self._families[family], begin, end)
+            scan = RocksBulkScan(self._read_failure, self._families[family], begin, end)
         except Exception as error:
             raise self._read_failure(error) from error
         self._scans.add(scan)
@@ -394,7 +389,7 @@ class RocksEngine:
     def read(
         self, family: int, begin: bytes, end: bytes, size: int
     ) -> tuple[list[bytes], list[bytes]]:
-        options = _uncached(end)
+        options = uncached_options(end)
         try:
             found = leading(self._families[family].items(False, begin, options), size)
         except Exception as error:
@@ -406,7 +401,7 @@ class RocksEngine:
         """A seek in total order stays in the iterator's block, and needs no Bloom filter. With
         every tenth record wanted it takes 4 us, and :meth:`firsts` takes 7.
         """
-        options = _uncached(max(prefixes, default=b"") + ALL_VERSIONS)
+        options = uncached_options(max(prefixes, default=b"") + ALL_VERSIONS)
         values: list[bytes] = []
         try:
             cursor = self._families[DATA].iter(options)
@@ -522,7 +517,7 @@ class RocksEngine:
 
     # -- Iterators ---------------------------------------------------------------------------------
 
-    def _scan(self, family: int, begin: bytes, end: bytes) -> _Scan:
+    def _scan(self, family: int, begin: bytes, end: bytes) -> RocksScan:
         if family != DATA or not _in_one_prefix(begin, end):
             return self._scan_on([], family, begin, end, within_prefix=False)
         if self._is_cursor_slow:
@@ -530,20 +525,20 @@ class RocksEngine:
         try:
             cursor = self._cursor or self._open_cursor()
             cursor.seek(begin)
-            head = _read(cursor, end, _HEAD_MAX)
+            head = read_pairs(cursor, end, _HEAD_MAX)
             unread: bytes | None = cursor.key()
             if unread is None:
                 cursor.status()
         except Exception:  # the cursor gave up; a real failure recurs below
             head, unread = [], begin
         if unread is None or unread >= end:
-            return _Scan(self, iter(head), None, None, end)
+            return RocksScan(self._read_failure, iter(head), None, None, end)
         # No write came between the two iterators, so they see the same state.
         return self._scan_on(head, family, unread, end, within_prefix=True)
 
     def _scan_on(
         self, head: list[_Pair], family: int, unread: bytes, end: bytes, *, within_prefix: bool
-    ) -> _Scan:
+    ) -> RocksScan:
         """A scan that yields ``head``, then ``[unread, end)`` from a new bounded iterator."""
         options = ReadOptions()
         options.set_total_order_seek(not within_prefix)
@@ -551,16 +546,16 @@ class RocksEngine:
         options.set_iterate_upper_bound(end)
         own = self._families[family].iter(options)
         own.seek(unread)
-        scan = _Scan(self, iter(head), own, options, end)
+        scan = RocksScan(self._read_failure, iter(head), own, options, end)
         self._scans.add(scan)
         return scan
 
-    def _scan_back(self, family: int, begin: bytes, end: bytes) -> _Scan:
+    def _scan_back(self, family: int, begin: bytes, end: bytes) -> RocksScan:
         own = self._families[family].iter(self._total_order)
         own.seek_for_prev(end)
         if own.key() == end:
             own.prev()
-        scan = _Scan(self, iter(()), own, self._total_order, begin, reverse=True)
+        scan = RocksScan(self._read_failure, iter(()), own, self._total_order, begin, reverse=True)
         self._scans.add(scan)
         return scan
 
@@ -620,185 +615,6 @@ class RocksEngine:
             self._measured_at = now
             self._measured = (_folder_bytes(self._path), free_bytes(self._path))
         return self._measured
-
-
-class _Scan:
-    """A range scan: buffered pairs first, then those of its own iterator, if it has one."""
-
-    __slots__ = (
-        "__weakref__",
-        "_buffer",
-        "_cursor",
-        "_cut",
-        "_engine",
-        "_last",
-        "_options",
-        "_reverse",
-    )
-
-    def __init__(
-        self,
-        engine: RocksEngine,
-        buffer: Iterator[_Pair],
-        cursor: RdictIter | None,
-        options: ReadOptions | None,
-        last: bytes,
-        *,
-        reverse: bool = False,
-    ) -> None:
-        self._engine = engine
-        self._buffer = buffer
-        """Read and not delivered."""
-        self._cursor = cursor
-        self._options = options  # the cursor points into it
-        self._last = last
-        """The bound at which the scan stops: exclusive, or inclusive in reverse."""
-        self._reverse = reverse
-        self._cut = False
-
-    def __iter__(self) -> _Scan:
-        return self
-
-    def __next__(self) -> _Pair:
-        for pair in self._buffer:
-            return pair
-        self._buffer = iter(self.fetch())
-        return next(self._buffer)
-
-    def fetch(self) -> list[_Pair]:
-        pairs = list(self._buffer)
-        if pairs:
-            return pairs
-        if self._cut:
-            raise StorageFailed("the store was closed under a scan")
-        if self._cursor is None:
-            return []
-        try:
-            if self._reverse:
-                return _read_back(self._cursor, self._last)
-            return _read(self._cursor, self._last, _FETCH_MAX)
-        except Exception as error:
-            raise self._engine._read_failure(error) from error
-
-    def seek(self, key: bytes) -> None:
-        if self._reverse:
-            left = [pair for pair in self._buffer if pair[0] <= key]
-        else:
-            left = [pair for pair in self._buffer if pair[0] >= key]
-        self._buffer = iter(left)
-        cursor = self._cursor
-        if left or cursor is None:
-            return
-        position: bytes | None = cursor.key()
-        if position is None:
-            return
-        if self._reverse and key < position:
-            cursor.seek_for_prev(key)
-        elif not self._reverse and key > position:
-            cursor.seek(key)
-
-    def cut(self) -> None:
-        """Release the iterator, because the database is about to close."""
-        self._cut = self._cursor is not None
-        self._cursor = None
-        self._options = None
-
-
-class _BulkScan(_Scan):
-    """A scan through ``items``, which takes one call for a pair instead of three.
-
-    That treats a corrupt block as the end of the range. So an ordinary iterator on the same state
-    takes over where it ends, and reports the damage.
-    """
-
-    __slots__ = ("_items", "_unread")
-
-    def __init__(self, engine: RocksEngine, family: Rdict, begin: bytes, end: bytes) -> None:
-        options = _uncached(end)
-        super().__init__(engine, iter(()), family.iter(options), options, end)
-        self._items: Iterator[Any] | None = family.items(False, begin, options)
-        self._unread = begin
-
-    def fetch(self) -> list[_Pair]:
-        if pairs := list(self._buffer):
-            return pairs
-        room = _BULK_FETCH_BYTES_MAX
-        for pair in islice(self._items or (), _BULK_FETCH_MAX):
-            pairs.append(pair)
-            if (room := room - len(pair[1])) <= 0:
-                break
-        if pairs:
-            self._unread = pairs[-1][0] + b"\0"
-            return pairs
-        self._leave_items()
-        return super().fetch()
-
-    def seek(self, key: bytes) -> None:
-        self._leave_items()
-        super().seek(key)
-
-    def cut(self) -> None:
-        self._items = None
-        super().cut()
-
-    def _leave_items(self) -> None:
-        if self._items is not None and self._cursor is not None:
-            self._items = None
-            self._cursor.seek(self._unread)
-
-
-def _uncached(end: bytes) -> ReadOptions:
-    options = ReadOptions()
-    options.set_total_order_seek(True)
-    options.set_iterate_upper_bound(end)
-    options.fill_cache(False)  # type: ignore[call-arg]  # its stub lacks the argument
-    return options
-
-
-def _read(cursor: RdictIter, end: bytes, count_max: int) -> list[_Pair]:
-    """Read up to ``count_max`` pairs, at 0.35 us each, leaving ``cursor`` on the first unread.
-
-    The status is checked at the end, because a corrupt block looks like the end of the data.
-    """
-    pairs: list[_Pair] = []
-    current, value_of, step = cursor.key, cursor.value, cursor.next
-    room = _FETCH_BYTES_MAX
-    for _ in range(count_max):
-        key = current()
-        if key is None:
-            cursor.status()
-            break
-        if key >= end:
-            break
-        value = value_of()
-        pairs.append((key, value))
-        step()
-        room -= len(value)
-        if room <= 0:
-            break
-    return pairs
-
-
-def _read_back(cursor: RdictIter, begin: bytes) -> list[_Pair]:
-    """The next pairs in reverse, not below ``begin``.
-
-    The bound is checked here: ``set_iterate_lower_bound`` of rocksdict 0.3.29 sets the upper one.
-    """
-    pairs: list[_Pair] = []
-    room = _FETCH_BYTES_MAX
-    key = cursor.key()
-    while key is not None:
-        if key < begin:
-            return pairs
-        value = cursor.value()
-        pairs.append((key, value))
-        cursor.prev()
-        room -= len(value)
-        if len(pairs) >= _FETCH_MAX or room <= 0:
-            return pairs
-        key = cursor.key()
-    cursor.status()
-    return pairs
 
 
 def _in_one_prefix(begin: bytes, end: bytes) -> bool:
