@@ -291,14 +291,14 @@ class SegmentReader:
             async with self._slice(step) as is_over:
                 _require_kept(replica, step.span)
                 for run in runs:
-                    page.add(run.keys, run.records)
+                    page.add(map(keys.entity_id, run.keys), run.records)
                     if page.is_full or (looked := looked + run.pairs_read) >= LOOKED_MAX:
                         position = run.following.removeprefix(table)
-                        return SegmentResult(position=position, packed=page.encoded())
+                        return SegmentResult(position=position, packed=page.encoded(position))
                     if is_over():
                         break
                 else:
-                    return SegmentResult(packed=page.encoded())
+                    return SegmentResult(packed=page.encoded(None))
 
     async def _closed_replica(self, step: SegmentRequest) -> Replica:
         loop, deadline = asyncio.get_running_loop(), within(CLOSED_WITHIN_S)

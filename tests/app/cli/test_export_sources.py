@@ -18,6 +18,7 @@ from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.exports import snapshot
+from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import use_credentials
 from kotoba_server.connection.database import use_database
 from kotoba_server.importer.progress import Meter
@@ -150,10 +151,20 @@ async def test_progress_rises_through_the_partitions(export, monkeypatch, user):
 async def test_an_undecodable_record_leaves_no_file_and_no_pin(server, export, monkeypatch, capsys):
     add = record_pages.RecordPageBuilder.add
 
-    def add_truncated(builder, keys, records):
-        add(builder, keys, [record[:-1] if record[0] == VERTEX else record for record in records])
+    def add_truncated(builder, ids, records):
+        add(builder, ids, [record[:-1] if record[0] == VERTEX else record for record in records])
 
     monkeypatch.setattr(record_pages.RecordPageBuilder, "add", add_truncated)
     assert await export("root", status=1) == ([], True)
     assert "is damaged" in capsys.readouterr().err
     assert await server[0].pins() == []
+
+
+async def test_an_export_is_complete_without_response_headers(export, monkeypatch):
+    expected, request = await export("root"), Api.request
+
+    async def request_through_a_proxy(*arguments, **options):
+        return (await request(*arguments, **options))._replace(headers={})
+
+    monkeypatch.setattr(Api, "request", request_through_a_proxy)
+    assert await export("root") == expected

@@ -85,7 +85,7 @@ class Snapshot:
             return None
         return (
             (what, batch, progress)
-            async for partition, page, progress in one_ahead(self._record_pages(kind, *first))
+            async for partition, page, progress in one_ahead(self._record_pages(kind, first))
             for what, batch in _decoded(partition, page)
         )
 
@@ -112,28 +112,28 @@ class Snapshot:
         return Partitions(0, len(response.json()["partitions"]))
 
     async def _record_pages(
-        self, kind: RecordKind, page: RecordPage, cursor: str | None
+        self, kind: RecordKind, page: RecordPage
     ) -> AsyncIterator[tuple[int, RecordPage, float]]:
         """Yield the given first page and all later ones, each with its partition and progress."""
         partition = 0
         while True:
-            last = bytes.fromhex(cursor or "ff" * ID_BYTES)
+            last = page.cursor or b"\xff" * ID_BYTES
             yield partition, page, _progress(partition, last, page.partition_count)
-            if cursor is None and (partition := partition + 1) == page.partition_count:
+            if page.cursor is None and (partition := partition + 1) == page.partition_count:
                 return
-            page, cursor = await self._record_page(kind, partition, cursor)
+            page = await self._record_page(kind, partition, page.cursor)
 
     async def _record_page(
-        self, kind: RecordKind, partition: int, cursor: str | None, patience_s: float | None = None
-    ) -> tuple[RecordPage, str | None]:
+        self, kind: RecordKind, partition: int, cursor: bytes | None, patience_s: float | None = None
+    ) -> RecordPage:
         await self._renew_pin()
         parameters = {"records": kind, "partition": str(partition), "upto": str(self.timestamp)}
         if cursor is not None:
-            parameters["cursor"] = cursor
+            parameters["cursor"] = cursor.hex()
         response = await self._api.request(
             "GET", "/v1/archive", parameters=parameters, patience_s=patience_s
         )
-        return decode_record_page(response.content), response.headers.get("kotoba-cursor")
+        return decode_record_page(response.content)
 
     async def _renew_pin(self) -> None:
         if time.monotonic() >= self._pin_due_at:

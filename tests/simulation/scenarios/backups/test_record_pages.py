@@ -28,6 +28,7 @@ async def versions(world, node, kind, upto, **options):
         while cursor is not None:
             response = await node.ask(partial(page_of, partition=partition, cursor=cursor))
             page, cursor = record_pages.decode_record_page(response.packed), response.cursor
+            assert page.cursor == cursor
             found += [sha256(record_block(record)).digest() for record in page.nodes + page.edges]
     return found
 
