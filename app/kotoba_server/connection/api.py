@@ -130,6 +130,16 @@ class Api:
             self._database_id = str(found["id"] or "")
             use_database(found["name"])
 
+    async def require_same_database(self) -> None:
+        """Fail if the database that :meth:`follow_alias` has found was replaced since.
+
+        Requests name their database, and a new one is empty at any earlier timestamp.
+        """
+        if (name := database()) and (followed := self._database_id):
+            found = (await self.request("GET", database_path(name))).json()
+            if str(found["id"]) != followed:
+                raise CommandFailed(f"the database {name} was replaced meanwhile")
+
     async def __aexit__(
         self,
         kind: type[BaseException] | None,

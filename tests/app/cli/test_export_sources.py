@@ -168,3 +168,28 @@ async def test_an_export_is_complete_without_response_headers(export, monkeypatc
 
     monkeypatch.setattr(Api, "request", request_through_a_proxy)
     assert await export("root") == expected
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("user", ["ada", "root"])
+async def test_an_export_fails_if_its_database_is_replaced(
+    server, export, monkeypatch, capsys, user
+):
+    replace = "CREATE OR REPLACE DATABASE nightly OPTIONS {partitions: 2} WAIT"
+    query, replaced = snapshot.Snapshot._query, []
+
+    async def query_and_replace(*arguments):
+        document = await query(*arguments)
+        if not replaced:
+            async with AsyncClient(server[1], api_key=KEY) as db:
+                replaced.append(await db.cypher(replace))
+        return document
+
+    async with AsyncClient(server[1], api_key=KEY) as db:
+        await db.cypher(replace)
+    async with AsyncClient(server[1], api_key=KEY, database="nightly") as db:
+        await populate(db)
+    monkeypatch.setattr(snapshot.Snapshot, "_query", query_and_replace)
+    files, _ = await export(user, database="nightly", status=1)
+    assert not files
+    assert "the database nightly was replaced" in capsys.readouterr().err

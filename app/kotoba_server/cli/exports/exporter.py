@@ -116,6 +116,7 @@ class Exporter:
                 done.nodes, node_pages = await self._take("nodes", nodes, archive, done)
             if "edges" not in counts and (edges is not None or archive is not None):
                 done.edges, edge_pages = await self._take("edges", edges, archive, done)
+        await self._api.require_same_database()
         done.timestamp = self._snapshot.timestamp or ""
         if archive is not None:
             archive.finish(self._manifest(archive, done, node_pages, edge_pages))
