@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 import pytest_asyncio
 
-from cluster_core.errors import NoLeader, StorageFull, TooLarge
+from cluster_core.errors import NoLeader, StorageFull, TooLarge, Unavailable
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.jobs.archive import record_pages
 from kotoba_client import AsyncClient
@@ -193,3 +193,15 @@ async def test_an_export_fails_if_its_database_is_replaced(
     files, _ = await export(user, database="nightly", status=1)
     assert not files
     assert "the database nightly was replaced" in capsys.readouterr().err
+
+
+@pytest.mark.full
+async def test_an_export_says_that_a_busy_cluster_makes_it_slower(
+    server, export, monkeypatch, capsys
+):
+    expected, _ = await export("ada")
+    assert "slower" not in capsys.readouterr().err
+    monkeypatch.setattr(snapshot, "_OPTIONAL_S", 1.0)
+    with patch.object(server[0].node.backups, "page", side_effect=Unavailable("not final yet")):
+        assert await export("root") == (expected, False)
+    assert "several times slower" in capsys.readouterr().err

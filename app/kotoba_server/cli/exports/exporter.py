@@ -127,7 +127,7 @@ class Exporter:
         """Fill all tables in one scan. Return their row counts, or none if that is not possible."""
         counts = dict.fromkeys(self._tables, 0)
         kind: RecordKind = "all" if len(counts) > 1 else "nodes" if "nodes" in counts else "edges"
-        if (batches := await self._snapshot.table_batches(kind)) is None:
+        if (batches := await self._snapshot.table_batches(kind, self._meter.note)) is None:
             return {}
         self._meter.begin(" and ".join(counts), 1.0)
         async for what, batch, progress in one_ahead(batches):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
@@ -21,7 +21,7 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.jobs.archive.record_pages import RecordKind, RecordPage, decode_record_page
 from kotoba_server.cli.exports.table_batches import TableBatch, batch_of_edges, batch_of_nodes
 from kotoba_server.command_errors import CommandFailed
-from kotoba_server.connection.api import Api, one_ahead
+from kotoba_server.connection.api import Api, GaveUp, one_ahead
 
 __all__ = ["TIMEOUT_MS", "Page", "Snapshot", "home_of"]
 
@@ -72,16 +72,20 @@ class Snapshot:
             query["cursor"] = document["cursor"]
 
     async def table_batches(
-        self, kind: RecordKind
+        self, kind: RecordKind, note: Callable[[str], None]
     ) -> AsyncIterator[tuple[str, TableBatch, float]] | None:
         """Return batches of ``nodes`` and ``edges`` from record pages, each with the progress.
 
         Returns None if the cluster does not serve the first page, so that queries must be used.
+        If a later export may fare better, ``note`` gets a line for the user.
         """
         await self._query({"kind": "find_nodes", "limit": 1})
         try:
             first = await self._record_page(kind, 0, None, _OPTIONAL_S)
-        except CommandFailed:  # no admin, an older server, or a timestamp that is not closed yet
+        except GaveUp as error:  # such as for a timestamp that a long write keeps from closing
+            note(f"reading with queries, which is several times slower; the faster way {error}")
+            return None
+        except CommandFailed:  # no admin, or an older server
             return None
         return (
             (what, batch, progress)
