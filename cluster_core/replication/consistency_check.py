@@ -7,7 +7,8 @@ permanently, and serve wrong reads.
 retained state (``mvcc_gc.py``). Each opens a scan there, hashes it in the background with a small
 share of a core, and reports the digest to the leader. A large partition takes many checkpoints, one
 for each range (``range_digest.py``). The next follows as soon as all connected replicas agree, and
-otherwise after the interval: a replica that is still hashing would skip it.
+otherwise after the interval: a replica that is still hashing would skip it. A range whose digests
+differed is checked again, so a missing report or a lost verdict does not postpone its repair.
 
 **Verdict.** If a quorum of voters agrees on a digest, every replica with another digest has
 diverged. Without such a quorum no replica is blamed, so a quorum of healthy replicas always
@@ -142,6 +143,8 @@ class ConsistencyChecker:
         """The last checkpoint that each local replica has hashed."""
         self._rests: dict[GroupId, bytes] = {}
         """The start of the range after that checkpoint's, where any new leader continues."""
+        self._ranges: dict[GroupId, bytes] = {}
+        """The range of the last checkpoint that this server has proposed for each group."""
         self._digests: dict[GroupId, tuple[int, dict[ReplicaId, bytes]]] = {}
         """The digests reported for the newest checkpoint of each group that this server leads."""
         self._distrusted: set[GroupId] = set()
@@ -211,6 +214,7 @@ class ConsistencyChecker:
             self._due.pop(group, None)
             self._own.pop(group, None)
             self._rests.pop(group, None)
+            self._ranges.pop(group, None)
             self._digests.pop(group, None)
         self._distrusted.difference_update(groups)
         self._unrecorded.difference_update(groups)
@@ -263,8 +267,11 @@ class ConsistencyChecker:
                 return
 
     def _next_range(self, group: GroupId) -> bytes:
-        size = math.ceil(RANGE_BYTES * self._config.consistency_check_share)
-        return encode_range(self._rests.get(group, b""), size)
+        _, digests = self._digests.get(group, (0, {}))
+        if len(set(digests.values())) <= 1 or group not in self._ranges:
+            size = math.ceil(RANGE_BYTES * self._config.consistency_check_share)
+            self._ranges[group] = encode_range(self._rests.get(group, b""), size)
+        return self._ranges[group]
 
     def _open(self, replica: Replica, entry: Entry) -> None:
         """Open a scan, while the engine holds exactly the state at the checkpoint ``entry``."""

@@ -216,20 +216,43 @@ def test_every_group_is_checked_when_a_pass_outlasts_the_interval() -> None:
     run(scenario())
 
 
+def leader_of_three_keys(version: int) -> tuple[Leader, list[bytes]]:
+    """Return a leader with an interval of 100 s, and the checkpoints that it will propose."""
+    leader, proposed = Leader(interval_ms=100_000, version=version), list[bytes]()
+    host, batch = cast("Any", leader.host), leader.engine.batch()
+    for name in (b"a", b"b", b"c"):
+        batch.put(DATA, keys.dedupe(GROUP, name), b"value")
+    leader.engine.write(batch)
+    host.storage_error, leader.replica.evaluation = None, ""
+    host.mark = lambda led: host.on_checkpoint(led, checkpoint(len(proposed), proposed[-1]))
+    leader.replica.raft.refusal = lambda: None
+    leader.replica.raft.propose = lambda data, kind: proposed.append(data)
+    return leader, proposed
+
+
+def test_a_range_is_checked_again_until_its_digests_agree(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        comparing = asyncio.ensure_future(leader.comparison.run())
+        await asyncio.sleep(101)
+        await leader.report(2, OTHER, index=1)  # without the third voter, nobody is blamed
+        await asyncio.sleep(101)
+        assert proposed == 2 * proposed[:1]
+        await leader.report(2, leader.comparison._digests[GROUP][1][1], index=2)
+        await asyncio.sleep(101)
+        assert proposed[2] != proposed[1]
+        comparing.cancel()
+
+    monkeypatch.setattr(consistency_check, "RANGE_BYTES", 1)
+    run(scenario())
+
+
 @pytest.mark.parametrize(("version", "checkpoints"), [(RANGE_CHECKS, 3), (RANGE_CHECKS - 1, 1)])
 def test_the_next_range_follows_the_last_report_and_no_scan_stays_open(
     version: int, checkpoints: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario() -> None:
-        leader, proposed = Leader(interval_ms=100_000, version=version), list[bytes]()
-        host, batch = cast("Any", leader.host), leader.engine.batch()
-        for name in (b"a", b"b", b"c"):
-            batch.put(DATA, keys.dedupe(GROUP, name), b"value")
-        leader.engine.write(batch)
-        host.storage_error, leader.replica.evaluation = None, ""
-        host.mark = lambda led: host.on_checkpoint(led, checkpoint(len(proposed), proposed[-1]))
-        leader.replica.raft.refusal = lambda: None
-        leader.replica.raft.propose = lambda data, kind: proposed.append(data)
+        leader, proposed = leader_of_three_keys(version)
         comparing = asyncio.ensure_future(leader.comparison.run())
         await asyncio.sleep(101)
         for index in range(1, checkpoints + 1):
