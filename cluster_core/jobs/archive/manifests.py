@@ -54,8 +54,8 @@ __all__ = [
     "encode_manifest",
 ]
 
-MANIFEST_BYTES_MAX: Final = 32 << 20
-"""Enough for half a million segments, or more than two billion rows."""
+MANIFEST_BYTES_MAX: Final = 128 << 20
+"""Enough for two million segments, or about four billion small rows."""
 
 _FORMATS_WITH_PARTS: Final = {0: 2, versions.ROLE_RULES: 3, versions.ACTION_RULES: 4}
 """The format for each value of :attr:`Manifest.needed_version`."""

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from cluster_core.common.hlc import COUNTER_BITS, COUNTER_MAX, TIMESTAMP_MAX, parse_timestamp
 from cluster_core.common.ports import Target
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.errors import BackupDamaged, NotFound, TargetFailed
+from cluster_core.errors import BackupDamaged, NotFound, TargetFailed, TooLarge
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster, of_database
 from cluster_core.jobs.archive.manifests import (
@@ -213,14 +213,21 @@ class BackupRepository:
         await self.target.put(f"{span.folder}/{_file(name)}", packed)
 
     async def finish(self, manifest: Manifest) -> None:
-        """Commit the backup. Idempotent. Raises BackupDamaged if written files have vanished."""
+        """Commit the backup. Idempotent. Raises BackupDamaged if written files have vanished, and
+        TooLarge if readers would refuse the manifest.
+        """
         there = set(await self.target.files(manifest.span.folder))
         missing = {JOB, *map(_file, manifest.pages)} - there
         if missing:
             raise BackupDamaged(
                 f"{len(missing)} of the files that were written to {self.target.url} are gone"
             )
-        await self._create(manifest.span, MANIFEST, encode_manifest(manifest))
+        if len(content := encode_manifest(manifest)) > MANIFEST_BYTES_MAX:
+            raise TooLarge(
+                f"a backup cannot list {len(manifest.pages):,} pages; choose fewer --databases",
+                limit=MANIFEST_BYTES_MAX,
+            )
+        await self._create(manifest.span, MANIFEST, content)
 
     async def _create(self, span: Span, file: str, content: bytes) -> None:
         name = f"{span.folder}/{file}"

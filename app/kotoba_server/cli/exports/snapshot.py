@@ -128,7 +128,11 @@ class Snapshot:
             page = await self._record_page(kind, partition, page.cursor)
 
     async def _record_page(
-        self, kind: RecordKind, partition: int, cursor: bytes | None, patience_s: float | None = None
+        self,
+        kind: RecordKind,
+        partition: int,
+        cursor: bytes | None,
+        patience_s: float | None = None,
     ) -> RecordPage:
         await self._renew_pin()
         parameters = {"records": kind, "partition": str(partition), "upto": str(self.timestamp)}

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.errors import BackupDamaged, InvalidRequest, TargetFailed
+from cluster_core.errors import BackupDamaged, InvalidRequest, TargetFailed, TooLarge
 from cluster_core.jobs.archive.manifests import (
     ArchivedIndex,
     Span,
@@ -50,6 +50,15 @@ async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(
         await repository.finish(replace(full, rows=1))
     with pytest.raises(BackupDamaged, match="are gone"):
         await repository.finish(replace(full, pages=(bytes(32),)))
+
+
+async def test_a_backup_that_readers_would_refuse_is_not_finished(
+    repository: BackupRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster_core.jobs.archive.repository.MANIFEST_BYTES_MAX", 200)
+    with pytest.raises(TooLarge, match="cannot list 1 pages"):
+        await shelve(repository, None, 10, [vertex("Ada", 1)])
+    assert (await repository.catalogue()).backups == []
 
 
 async def test_a_chain_is_found_past_an_abandoned_full_backup(
