@@ -732,6 +732,9 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     cache_percent: float | None = None
     """After a bulk load: the progress of this server's first build of the column cache. None if
     none is due, or once it has ended."""
+    partly_done: float | None = None
+    """While checking: the finished fractions of the partitions that ``done`` does not count yet,
+    added up. Several are checked at a time, and a large one takes minutes."""
 
 
 class RestoreNote(Struct, frozen=True, kw_only=True, omit_defaults=True):

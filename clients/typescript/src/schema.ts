@@ -5425,6 +5425,11 @@ export interface components {
              * @description After a bulk load: the progress of this server's first build of the column cache. Null if none is due, or once it has ended.
              */
             cache_percent?: number | null;
+            /**
+             * Partly Done
+             * @description While checking: the finished fractions of the partitions that `done` does not count yet, added up. Several are checked at a time, and a large one takes minutes.
+             */
+            partly_done?: number | null;
         };
         /**
          * RestoreNote

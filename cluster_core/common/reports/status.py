@@ -500,6 +500,10 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """After a bulk load: the progress of this server's first build of the column cache. Null if
     none is due, or once it has ended.
     """
+    partly_done: float = 0
+    """While checking: the finished fractions of the partitions that `done` does not count yet,
+    added up. Several are checked at a time, and a large one takes minutes.
+    """
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

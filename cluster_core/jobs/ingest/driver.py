@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
-from collections.abc import Callable, Coroutine
+from collections import defaultdict, deque
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -264,7 +264,7 @@ class IngestDriver:
             remainders = (len(self._groups) % backup.partition_count for backup in backups)
             is_repartitioned = not job.archived and any(remainders)
             job = await self._decide(job, partial(_begin_loading, restarted, is_repartitioned))
-        job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
+        job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED, {})
         await self._note(job, replace(job, state="checking", done=0, count=len(self._groups)))
 
     async def _fetch(
@@ -287,38 +287,55 @@ class IngestDriver:
             await self._fail(job, error.detail)
 
     async def _check(self, job: IngestJob) -> None:
-        job = await self._work_off(
-            job,
-            lambda number: self._checking.walk(job, self._groups[number]),
-            WORKS_PER_NODE * len(self._pages.nodes),
-        )
+        fractions: defaultdict[int, float] = defaultdict(float)
+
+        def walk(number: int) -> Coroutine[Any, Any, Tally]:
+            def advance(fraction: float) -> None:
+                fractions[number] += fraction
+
+            return self._checking.walk(job, self._groups[number], advance)
+
+        at_once = WORKS_PER_NODE * len(self._pages.nodes)
+        # The encoding of an initial copy has no room for fractions.
+        job = await self._work_off(job, walk, at_once, {} if job.source else fractions)
         differences = job.tally.differences(job.total) or job.others.differences
         state = "differs" if differences and not job.part_of else "waiting"  # the whole reports it
         await self._note(job, replace(job, state=state, problem=differences))
 
     async def _work_off(
-        self, job: IngestJob, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
+        self,
+        job: IngestJob,
+        work: Callable[[int], Coroutine[Any, Any, Tally]],
+        at_once: int,
+        fractions: Mapping[int, float],
     ) -> IngestJob:
-        """Run the job's remaining work items and return the job as last recorded."""
+        """Run the job's remaining work items and return the job as last recorded.
+
+        ``fractions`` has the progress of those items that report any, by their numbers.
+        """
         loop = asyncio.get_running_loop()
         done, tally, noted_at = job.done, job.tally, loop.time()
         under_way: deque[asyncio.Task[Tally]] = deque()
 
+        def partly_done() -> float:
+            return sum(fractions.get(done + ahead, 0.0) for ahead in range(at_once))
+
         async def note() -> IngestJob:
             state = "loading" if job.state == "damaged" else job.state
-            return await self._note(
-                job, replace(job, state=state, done=done, tally=tally, problem="")
-            )
+            then = replace(job, state=state, done=done, tally=tally, partly_done=partly_done())
+            return await self._note(job, replace(then, problem=""))
 
         try:
             while done < job.count:
                 most = min(at_once, job.count - done)
                 while len(under_way) < most:
                     under_way.append(loop.create_task(work(done + len(under_way))))
-                tally += await under_way[0]
-                under_way.popleft()
-                done += 1
-                if loop.time() >= noted_at + NOTE_EVERY_S:
+                await asyncio.wait([under_way[0]], timeout=NOTE_EVERY_S)
+                if under_way[0].done():
+                    tally += under_way.popleft().result()
+                    done += 1
+                has_advanced = (done, partly_done()) != (job.done, job.partly_done)
+                if has_advanced and loop.time() >= noted_at + NOTE_EVERY_S:
                     job, noted_at = await note(), loop.time()
         except KotobaError:
             if done > job.done:

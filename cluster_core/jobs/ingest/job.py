@@ -210,6 +210,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """For a clone. ``archived`` is the name of its source."""
     estimated_bytes: int = 0
     """For a restore: the approximate size of one replica of all that it loads."""
+    partly_done: float = 0
+    """While checking: the finished fractions of the partitions after ``done``, added up."""
 
     @property
     def is_over(self) -> bool:
@@ -254,6 +256,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             is_unprotected=self.is_unprotected,
             notes=list(self.notes),
             estimated_bytes=self.estimated_bytes,
+            partly_done=self.partly_done,
         )
 
 
@@ -265,7 +268,7 @@ def encode_job(job: IngestJob) -> bytes:
     if not job.source:
         return msgspec.msgpack.encode(job)
     fields = msgspec.structs.asdict(job) | {"accounts": ((), (), ())}  # it never has any
-    del fields["clone"], fields["estimated_bytes"]
+    del fields["clone"], fields["estimated_bytes"], fields["partly_done"]
     return msgspec.msgpack.encode(list(fields.values()))
 
 

@@ -131,6 +131,7 @@ class Restore(ResponseModel):
     notes: list[RestoreNote] | None = None
     estimated_bytes: int | None = None
     cache_percent: float | None = None
+    partly_done: float | None = None
 
 
 EXAMPLES: Final[dict[str, Any]] = {

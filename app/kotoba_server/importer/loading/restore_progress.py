@@ -44,11 +44,12 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
             unit, reached = (
                 ("rows", status["rows"]) if counts_rows else (_UNITS[state], status["done"])
             )
+            position = status["done"] + (status.get("partly_done") or 0)  # absent up to 0.7.0
             if state != shown:
                 meter.begin(state, status["count"], unit=unit)
-                meter.advance(status["done"], reached, free=True)
+                meter.advance(position, reached, free=True)
                 shown, done = state, reached
-            meter.advance(status["done"], reached - done)
+            meter.advance(position, reached - done)
             done = reached
         elif state == "loading" and (others := status.get("other_databases")):
             if shown != "others":

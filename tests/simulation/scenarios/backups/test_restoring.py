@@ -18,6 +18,7 @@ from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.ingest import external_sort, sst_builder
+from cluster_core.jobs.ingest.verifier import IngestVerifier
 from tests.cluster_core.jobs.archive.examples import created
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules import restoring, successors
@@ -30,7 +31,7 @@ from tests.simulation.schedules.restoring import (
     job_of,
     require_graph,
 )
-from tests.simulation.schedules.steps import create, settle
+from tests.simulation.schedules.steps import create, held, settle
 
 pytestmark = pytest.mark.simulation
 
@@ -255,3 +256,21 @@ def test_secured_data_in_an_open_cluster_is_an_issue_until_the_first_key(options
         assert not await is_reported()
 
     play(0, scenario, nodes=1)
+
+
+def test_the_status_shows_how_far_unfinished_partitions_are_checked() -> None:
+    async def scenario(world: World) -> None:
+        await backed_up(world)
+        with held(IngestVerifier, "_walk_table") as scans:
+            await begin(world.nodes[0])
+            count = (await come_to(world, "checking")).count
+            await asyncio.sleep(3)
+            first = await come_to(world, "checking")
+            scans[0].set()
+            await asyncio.sleep(3)
+            second = await come_to(world, "checking")
+        assert (first.done, first.status().partly_done) == (0, pytest.approx(count / 6))
+        assert second.partly_done == pytest.approx((count + 2) / 6)
+        assert (await come_to(world, "done")).partly_done == 0
+
+    play(0, scenario)

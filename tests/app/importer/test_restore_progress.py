@@ -1,0 +1,21 @@
+"""Tests of the progress display of a restore or bulk load."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from kotoba_server.importer.loading.restore_progress import watch
+
+
+@pytest.mark.parametrize(
+    ("fields", "position"), [({"partly_done": 2.5}, 3.5), ({}, 1)], ids=["0.8.0", "0.7.0"]
+)
+async def test_partitions_under_way_count_towards_the_time_left(fields, position):
+    first = {"state": "checking", "done": 0, "count": 8, "opens_at": None, "problem": None}
+    first["as_of"] = "1798979064040.00000"
+    later = [first | {"done": 1, **fields}, first | {"state": "done"}]
+    api = Mock(request=AsyncMock(side_effect=[Mock(json=status.copy) for status in later]))
+    await watch(api, meter := Mock(), first)
+    meter.advance.assert_called_with(position, 1)
