@@ -35,6 +35,14 @@ def test_deletion_steps_continue_through_transient_errors(
     assert said.startswith("deleted 1,200 nodes with the label Old Person and 2,400 edges in 0:0")
 
 
+def test_a_count_below_the_confirmed_one_is_explained(
+    node: FakeNode, capsys: pytest.CaptureFixture[str]
+) -> None:
+    node.count, node.steps = 1_500, list(STEPS)
+    assert delete(node, "--all", "--yes") == 0
+    assert "\n300 more are gone: a request whose response was lost" in capsys.readouterr().out
+
+
 def test_edges_can_be_deleted_without_their_nodes(
     node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -50,6 +50,9 @@ def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: b
     with_edges = f" and {summary['edges']:,} edges" if kind == "nodes" else ""
     took = duration_text(summary["seconds"])
     console().print(f"deleted {summary[kind]:,} {which}{with_edges} in {took}")
+    if (uncounted := count - summary[kind]) > 0:
+        why = "a request whose response was lost, or another client, has deleted or changed them"
+        console().print(f"{uncounted:,} more are gone: {why}")
 
 
 def _count(url: str, kind: Kind, label: str | None) -> int:
