@@ -167,7 +167,8 @@ class Sender:
             async with self._busy_queues[node]:
                 await asyncio.sleep(BUSY_SPACING_S)
         except (KotobaError, NotLeading, *UNREADABLE) as error:
-            log.info("no snapshot of %s for %s yet: %s", title_of(replica.group), node, error)
+            why = "this server no longer leads it" if isinstance(error, NotLeading) else error
+            log.info("no snapshot of %s for %s yet: %s", title_of(replica.group), node, why)
         finally:
             attempt = (replica.group, target)
             if self._attempts.get(attempt) is asyncio.current_task():
