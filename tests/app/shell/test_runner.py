@@ -49,6 +49,8 @@ def asked() -> Iterator[list[dict[str, Any]]]:
         statement = bodies[-1]["statement"]
         if "wrong" in statement:
             return httpx.Response(422, json=MISTAKE)
+        if "ROLE" in statement:
+            return httpx.Response(422, json=MISTAKE | {"cypher": None})
         rows = [[name] for name in NAMES.get(statement[len("CALL db.") : -2], ["one"])]
         rest = {"truncated": False, "statistics": {"elapsed_ms": 1.0}}
         if "Persn" in statement:
@@ -74,6 +76,13 @@ def test_a_script_stops_at_its_first_error_and_shows_the_position(
     assert run(client_app, "kotoba", ["cypher"]) == 2
     assert len(asked) == 2
     assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 4)\n    wrong\n    ^\n"
+
+
+def test_an_error_without_a_position_names_the_line_of_its_statement(runner, capsys):
+    assert runner.run("RETURN 1;\n\nCREATE ROLE clerk") == 2
+    assert capsys.readouterr().err.endswith("no m (line 3)\n")
+    assert runner.run("CREATE ROLE clerk") == 2
+    assert capsys.readouterr().err.endswith("no m\n")
 
 
 def test_notifications_go_to_stderr_with_their_position(runner, capsys):

@@ -274,15 +274,16 @@ def _exit_code(error: KotobaError) -> int:
 
 def _complaint(error: KotobaError, statement: Statement) -> str:
     problem = error.problem if isinstance(error, ProblemError) else None
+    where = f" (line {statement.line})" if statement.line > 1 else ""
     if problem is None or problem.cypher is None:
         is_lost = isinstance(error, Unreachable) and not isinstance(error.why, httpx.ConnectError)
         is_counted = problem is not None and problem.committed is not None
         is_unknown = is_lost or (isinstance(error, Timeout) and not is_counted)
-        return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}")
+        return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}{where}")
     fault = problem.cypher
     told = _printable(f"kotoba: {fault.type}: {problem.detail}")
     if fault.line is None or fault.column is None:
-        return told
+        return told + where
     return _located(told, statement, fault.line, fault.column)
 
 
