@@ -71,7 +71,7 @@ def test_the_documented_second_run_has_twelve_partitions_and_no_row_order(tmp_pa
 def test_the_documented_roles_give_a_writer_and_a_restricted_reader(tmp_path):
     (script,) = blocks_of(GUIDE, "cypher", under="Copy the roles and users")
     with running(tmp_path, KOTOBA_AUTH="neo4j/correct-horse") as url:
-        for statement in filter(str.strip, script.split(";")):
+        for statement in filter(str.strip, 2 * script.split(";")):  # it can be repeated
             values(url, statement, "correct-horse")
         values(url, "CREATE (:Employee {name: 'Ada', salary: 1})", "battery-staple", "shop")
         assert values(url, "MATCH (n) RETURN keys(n)", "tr0ub4dor", "reports") == [["name"]]
