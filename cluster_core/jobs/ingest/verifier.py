@@ -104,9 +104,7 @@ class IngestVerifier:
         self._passed: StepCache[_Vertices] = StepCache(VERTICES_KEPT_S)
         ingest.serve(_VERIFY, self._serve_step)
 
-    async def walk(
-        self, job: IngestJob, group: GroupId, advance: Callable[[float], None]
-    ) -> Tally:
+    async def walk(self, job: IngestJob, group: GroupId, advance: Callable[[float], None]) -> Tally:
         """Verify a partition, scanning each table range once its SST files are written.
 
         Records come first: label and property entries derive from them and belong to the next
