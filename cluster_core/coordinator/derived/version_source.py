@@ -61,6 +61,10 @@ LARGE_GRAPH_VERSIONS: Final = 20_000
 """For a graph with fewer versions, the cache is built in a tenth of a second."""
 _PAIRS_PER_VERSION: Final = 8
 """A page also ends after the work for its versions, if most of what it reads is out of scope."""
+_PAGE_TIMEOUT_SHARE: Final = 0.2
+"""And after this share of its timeout. Each change takes a random read, which is slow in a store
+beyond the page cache, and a timeout would discard all pages of an advance.
+"""
 _PAIRS_PER_SLICE: Final = 2_000
 _LAG_S_MAX: Final = 0.5
 _RECORDS_PER_RUN: Final = 256
@@ -323,6 +327,8 @@ class VersionSource:
     async def _read(self, request: _PageRequest) -> VersionPage:
         page, after, size, pairs = VersionPage(), request.after, 0, 0
         point, time_slice = request.point, TimeSlice(_PAIRS_PER_SLICE)
+        now = asyncio.get_running_loop().time
+        due = now() + _PAGE_TIMEOUT_SHARE * request.timeout_ms / 1000
         for partition in request.partitions:
             replica = self._require_history(partition, request)
             await self._settle(partition, point, request.scope, passes_hubs=request.passes_hubs)
@@ -340,7 +346,7 @@ class VersionSource:
                 page.records += (sent := list(map(stripped, records)) if is_foreign else records)
                 size += sum(map(len, sent))
                 await time_slice.spend(read)
-                is_full = len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES
+                is_full = len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES or now() > due
                 if is_full or (pairs := pairs + read) >= _PAIRS_PER_VERSION * PAGE_VERSIONS:
                     break
             else:

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.coordinator.derived import backlog, column_cache, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution import store
@@ -108,5 +109,22 @@ def test_a_costly_statement_waits_while_the_advance_progresses(
         assert await stored_or_cached(node, HOP) == [4]
         assert 0.1 < world.loop.time() - began < waited_s_max
         assert node.cluster.node.column_metrics.misses == misses
+
+    play(0, scenario, config=IDLE)
+
+
+def test_an_advance_ends_although_a_full_page_would_time_out(monkeypatch):
+    class SlowDisk(TimeSlice):
+        async def spend(self, work):
+            await asyncio.sleep(0.02 * IDLE.limits.timeout_ms / 1000)
+
+    async def scenario(world):
+        node = await warm(world)
+        cache = node.cluster.node.default.statements.columns
+        monkeypatch.setattr(version_source, "TimeSlice", SlowDisk)
+        statement = "UNWIND range(1, 80) AS n CREATE (:Post)"
+        written = await node.ask(lambda cluster: cluster.execute_cypher(statement))
+        await world.until(lambda: cache.latest.watermark >= written.timestamp, 30, "it advances")
+        assert node.cluster.node.column_metrics.builds == 1
 
     play(0, scenario, config=IDLE)
