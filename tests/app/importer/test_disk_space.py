@@ -24,10 +24,11 @@ def status_of(free_mb, servers=1):
     }
 
 
-def test_a_server_needs_room_for_twice_its_share():
-    assert "200 MB of disk on each server, and node1 has 150" in str(
+def test_a_server_needs_room_for_twice_its_share_and_the_log():
+    assert "300 MB of disk on each server, and node1 has 150" in str(
         warning_for_store(status_of(150), 10**8)
     )
+    assert "20,256 MB" in str(warning_for_store(status_of(150), 10**10))
     assert warning_for_store(status_of(150, servers=6), 10**8) is None
     assert warning_for_store({}, 10**8) is None
 
@@ -39,7 +40,7 @@ def test_the_size_of_a_graph_is_estimated_from_its_files(tmp_path, format_):
     pq.write_table(pa.table({"n": numbers}), tmp_path / "parquet")
     sources = [Source(path=tmp_path / format_, kind="nodes", format=format_)]
     assert warning_for_files(status_of(15), sources)
-    assert not warning_for_files(status_of(30), sources)
+    assert not warning_for_files(status_of(45), sources)
 
 
 def test_no_chunk_is_finished_after_a_full_disk_has_rolled_back_its_names(tmp_path):

@@ -14,6 +14,8 @@ __all__ = ["warning_for_files", "warning_for_store"]
 
 _PEAK_FACTOR: Final = 2
 """The peak of a load, as a multiple of its final store."""
+_LOG_BYTES_MAX: Final = 256e6
+"""The write-ahead log has another copy of a small load, and of so much of a large one."""
 _ROW_BYTES: Final = 120
 """The stored size of a node or edge without its properties."""
 _SAMPLE_ROWS: Final = 20_000
@@ -22,10 +24,10 @@ _SAMPLE_ROWS: Final = 20_000
 def warning_for_store(status: Mapping[str, Any], store_bytes: float) -> str | None:
     """Return a warning if the server with this ``status`` lacks room for its share of a graph."""
     free_bytes = (status.get("storage") or {}).get("disk_free_bytes", inf)
-    if (peak_bytes := _PEAK_FACTOR * store_bytes) > free_bytes:
+    if _peak_bytes(store_bytes) > free_bytes:
         replicas = status["partitions"]["replication_factor"]
-        peak_bytes *= replicas / max(replicas, status["membership"]["total_nodes"])
-    if peak_bytes <= free_bytes:
+        store_bytes *= replicas / max(replicas, status["membership"]["total_nodes"])
+    if (peak_bytes := _peak_bytes(store_bytes)) <= free_bytes:
         return None
     return (
         f"warning: this load may need about {peak_bytes / 1e6:,.0f} MB of disk on each server, and "
@@ -41,6 +43,10 @@ def warning_for_files(status: Mapping[str, Any], inputs: Iterable[Input]) -> str
     if not warning_for_store(status, file_bytes * _ROW_BYTES):
         return None
     return warning_for_store(status, file_bytes + _ROW_BYTES * sum(map(_estimated_rows, sources)))
+
+
+def _peak_bytes(store_bytes: float) -> float:
+    return _PEAK_FACTOR * store_bytes + min(store_bytes, _LOG_BYTES_MAX)
 
 
 def _estimated_rows(source: Source) -> float:
