@@ -96,8 +96,8 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         """The error for a client request that this mode forbids."""
         assert self.name != "open"
         if self.name == "restoring":
-            why = "the cluster is being restored, and opens when that is done: kotoba restore"
-            return Unavailable(f"{why} --watch shows the progress", mode=self.name)
+            why = "the database is being restored or bulk-loaded, and opens when that is done"
+            return Unavailable(f"{why}: kotoba restore --watch shows the progress", mode=self.name)
         if self.name == "fenced":
             return ReadOnly("this cluster was fenced, and takes no writes", mode=self.name)
         why = f"this cluster is a standby of {self.source or 'another'}, and takes no writes"

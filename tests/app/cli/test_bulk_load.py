@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import pytest
@@ -17,6 +18,7 @@ from cluster_core.graph.model.blocks import first_node_block
 from cluster_core.jobs.archive.segments import Segment, encode_page
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
+from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.cluster_core.jobs.archive.examples import created, vertex
 
@@ -89,6 +91,9 @@ def test_an_initial_load_can_be_interrupted_aborted_and_completed(
     assert kotoba(url, *stumbling) == 1
     refused = httpx.post(f"{url}/v1/operations", json={"op": "create_node"})
     assert (refused.status_code, refused.json()["mode"]) == (503, "restoring")
+    with patch("kotoba_server.cli.commands.restore.watch", side_effect=CommandFailed("Ctrl-C")):
+        assert kotoba(url, "restore", "--watch") == 1
+    assert "if kotoba import --bulk has stopped, run it again" in capsys.readouterr().err
     assert kotoba(url, "restore", "--give-up") == 0
     assert found(url, "find_nodes") == []
     assert kotoba(url, "import", f"--nodes=Person={people}") == 2

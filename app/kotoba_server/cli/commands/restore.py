@@ -89,6 +89,10 @@ def _watched(url: str, status: Status) -> Status:
                 is_starting = status["state"] in ("preparing", "indexing")
                 if is_starting and (warning := warning_for_store(api.status, store_bytes)):
                     meter.note(warning)
+                if status["initial"] and status["state"] == "loading" and not status["count"]:
+                    meter.note(
+                        "waiting for rows; if kotoba import --bulk has stopped, run it again"
+                    )
                 return await watch(api, meter, status)
 
     try:

@@ -107,7 +107,7 @@ def print_table(outcome: Outcome, errors_path: Path, *, update: bool, bulk: bool
         rate = rows / max(outcome.seconds, 1e-3)
         console.print(f"\n{duration_text(outcome.seconds)}, {rate:,.0f} rows/s")
     elif bulk:
-        console.print("\nnothing was left to do for these files, and the cluster is open")
+        console.print("\nnothing was left to do for these files, and the database is open")
     else:
         console.print("\nnothing was left to do; --again imports a second copy of the files")
     if outcome.failed:
