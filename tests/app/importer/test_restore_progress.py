@@ -19,3 +19,13 @@ async def test_partitions_under_way_count_towards_the_time_left(fields, position
     api = Mock(request=AsyncMock(side_effect=[Mock(json=status.copy) for status in later]))
     await watch(api, meter := Mock(), first)
     meter.advance.assert_called_with(position, 1)
+
+
+async def test_a_blocked_load_shows_its_problem_instead_of_a_time_left():
+    first = {"state": "checking", "done": 0, "count": 8, "opens_at": None, "problem": None}
+    first["as_of"] = "1798979064040.00000"
+    later = [first | {"done": 1, "problem": "a disk is full"}, first | {"state": "done"}]
+    api = Mock(request=AsyncMock(side_effect=[Mock(json=status.copy) for status in later]))
+    await watch(api, meter := Mock(), first)
+    meter.advance.assert_called_with(0, 0)
+    meter.waiting.assert_called_once_with("a disk is full; see kotoba issues")

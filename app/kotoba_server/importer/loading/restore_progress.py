@@ -10,7 +10,7 @@ from typing import Any, Final
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
-from kotoba_server.connection.database import database, program
+from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["PATH", "Status", "counts_of", "is_clone", "last_restore", "require_done", "watch"]
@@ -39,7 +39,9 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
     shown, done, pause_s = "", 0, _POLL_S
     while status["state"] not in (*_ENDS, *until):
         state = status["state"]
-        if state in _UNITS and status["count"]:
+        if status["problem"] and state == shown:
+            pass  # no time left is known while it is blocked
+        elif state in _UNITS and status["count"]:
             counts_rows = state == "loading" and is_clone(status)  # its segments are not known
             unit, reached = (
                 ("rows", status["rows"]) if counts_rows else (_UNITS[state], status["done"])
@@ -71,7 +73,7 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
                 f"{program()} restore --force opens it now"
             )
         elif status["problem"] and status["state"] in ("preparing", *_UNITS):
-            meter.waiting(status["problem"])
+            meter.waiting(f"{status['problem']}; see {cluster_program()} issues")
     return status
 
 
