@@ -10,7 +10,7 @@ from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotRe
 from cluster_core.coordinator.statements.writes import adjacency_cache
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.runtime.operators.updates import Write
-from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.cypher.town import resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -33,7 +33,9 @@ async def server():
 
 async def column(server, clauses, count=3):
     await rows_of(server, "MATCH (n) DETACH DELETE n")
+    await resample(server)
     rows = await rows_of(server, f"{ROWS} {clauses}", count=count, label="T")
+    await resample(server)
     return sorted(value for (value,) in rows)
 
 
