@@ -34,7 +34,7 @@ def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path):
     first = maintenance_cost.measure(tmp_path, 0.002, [*STEPS][2:]).costs
     journal = maintenance_cost.measure(tmp_path, 0.002)
     assert [*journal.costs.items()][:2] == [*first.items()]
-    assert len(list(maintenance_cost.report(journal))) == 2 + len(STEPS) == 22
+    assert len(list(maintenance_cost.report(journal))) == 2 + len(STEPS) == 23
     # The restart must not lose the CPU time of the server that it stops.
     costs = journal.costs.values()
     assert [cost for cost in costs if min(cost.cpu_s, cost.server_mib, cost.disk_mib) <= 0] == []
