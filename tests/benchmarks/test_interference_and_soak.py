@@ -92,6 +92,18 @@ def test_probes_run_in_every_mode_and_churn_keeps_the_size_of_the_graph(tmp_path
     assert tickets == [[sizes(scale)["Customer"], True]]
 
 
+@pytest.mark.slow
+@pytest.mark.process
+def test_exports_and_restores_can_be_repeated_beside_the_probes(tmp_path) -> None:
+    scale, backups = 0.002, tmp_path / "backups"
+    with kotoba(
+        tmp_path, generate(scale), servers=1, partitions=2, backup_targets=backups
+    ) as target:
+        for load in 2 * ["export", "restore"]:
+            result = measure(Bench(target, scale, Mode.HTTP), load, 0.01)
+            assert (result.rounds, [*failures(result.samples)]) == (1, []), load
+
+
 def test_a_failed_probe_fails_the_run(monkeypatch, capsys) -> None:
     def refuse(_text: str) -> None:
         raise Refused("overloaded")

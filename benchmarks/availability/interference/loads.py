@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from itertools import pairwise
+from tempfile import TemporaryDirectory
 from typing import Final
 from uuid import uuid4
 
@@ -76,6 +77,21 @@ def _backup(bench: Bench, probed: _Probed, _seconds: float) -> None:
             client.request("DELETE", f"/v1/backups/{job['id']}")
 
 
+def _restore(bench: Bench, probed: _Probed, seconds: float) -> None:
+    """Restore a copy of the probed database beside it."""
+    _backup(bench, nullcontext, seconds)
+    folder = bench.kotoba.cluster.folder / "backups"
+    with probed():
+        bench.kotoba.command("--database", "copy", "restore", str(folder), "--from", "neo4j")
+    bench.kotoba.execute("DROP DATABASE copy WAIT", {})
+
+
+def _export(bench: Bench, probed: _Probed, _seconds: float) -> None:
+    with TemporaryDirectory(dir=bench.kotoba.cluster.folder) as folder, probed():
+        files = (f"--{kind}={folder}/{kind}.parquet" for kind in ("nodes", "edges"))
+        bench.kotoba.command("export", *files)
+
+
 def _index(bench: Bench, probed: _Probed, _seconds: float) -> None:
     with probed():
         bench.kotoba.execute("CREATE INDEX cents FOR (o:Purchase) ON (o.cents)", {})
@@ -132,11 +148,8 @@ def _make_garbage(bench: Bench, versions: int) -> None:
 
 
 def _rebalance(bench: Bench, probed: _Probed, _seconds: float) -> None:
-    """Add a server, of the same release as the others."""
     cluster = bench.kotoba.cluster
-    first, added = cluster.nodes["node1"].command, cluster.add()
-    added.command[: added.command.index("-m")] = first[: first.index("-m")]
-    cluster.start(added.node_id)
+    bench.kotoba.start_new_server()
     cluster.wait_ready(_WAIT_S)
     with probed(), Client(cluster.urls[0]) as client:
         for _ in range(_WAIT_S):  # frequent status requests would be a load of their own
@@ -157,6 +170,8 @@ LOADS: Final[dict[str, tuple[Load, int]]] = {
     **PORTABLE,
     "algorithm": (partial(_once, _ALGORITHM), 20),
     "backup": (_backup, 3),
+    "export": (_export, 10),
+    "restore": (_restore, 3),
     "index": (_index, 5),
     "import": (_import, 3),
     "cache": (_cache, 3),

@@ -48,6 +48,13 @@ class Kotoba:
         self.cluster = LocalCluster(servers, folder=folder, options=options, bolt_port=bolt_port)
         self._servers = [Http(node.address) for node in self.cluster.nodes.values()]
         self._has_cache = cache_bytes != 0
+        self._python = [sys.executable]
+
+    def use_release(self, bin_folder: Path) -> None:
+        """Run the servers and ``kotoba`` from another virtual environment."""
+        self._python = ["env", "-u", "PYTHONPATH", str(bin_folder.absolute() / "python")]
+        for node in self.cluster.nodes.values():
+            node.command[:1] = self._python
 
     def load(self, tables: Sequence[Table]) -> None:
         self.import_tables(tables)
@@ -75,14 +82,19 @@ class Kotoba:
 
     def command(self, *arguments: str) -> None:
         """Run ``kotoba`` with ``arguments``."""
-        command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
+        command = [*self._python, "-P", "-c", "from kotoba_server.cli import client; client()"]
         command += ["--url", self.cluster.urls[0], *arguments]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
+
+    def start_new_server(self) -> None:
+        added = self.cluster.add()
+        added.command[:1] = self._python
+        self.cluster.start(added.node_id)
 
     def add_servers(self, count: int) -> None:
         """Start new servers, and wait until the replicas of all databases have moved."""
         for _ in range(count):
-            self.cluster.start(self.cluster.add().node_id)
+            self.start_new_server()
         self.cluster.wait_settled(_REBALANCE_S)  # covers only the default database
         deadline = time.monotonic() + _REBALANCE_S
         with Client(self.cluster.urls[0]) as client:

@@ -56,8 +56,8 @@ def kotoba(
     for number, node in enumerate(cluster.nodes.values()):
         if zones is not None:
             node.command.append(f"--zone=zone{number * zones // servers}")
-        if bin_folder is not None:
-            node.command[:1] = ["env", "-u", "PYTHONPATH", str(bin_folder.absolute() / "python")]
+    if bin_folder is not None:
+        database.use_release(bin_folder)
     with closing(database):
         database.load(tables)
         for label in _KEYED:
