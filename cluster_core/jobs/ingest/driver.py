@@ -334,7 +334,8 @@ class IngestDriver:
                 if under_way[0].done():
                     tally += under_way.popleft().result()
                     done += 1
-                has_advanced = (done, partly_done()) != (job.done, job.partly_done)
+                # A retry repeats phases, which must not clear the problem that has caused it.
+                has_advanced = (done, partly_done()) > (job.done, job.partly_done)
                 if has_advanced and loop.time() >= noted_at + NOTE_EVERY_S:
                     job, noted_at = await note(), loop.time()
         except KotobaError:

@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.model.blocks import first_node_block
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -274,3 +274,26 @@ def test_the_status_shows_how_far_unfinished_partitions_are_checked() -> None:
         assert (await come_to(world, "done")).partly_done == 0
 
     play(0, scenario)
+
+
+def test_a_check_that_keeps_failing_reports_its_problem_until_it_advances() -> None:
+    async def fail_in_second_phase(verifier, job, group, advance):
+        await asyncio.sleep(1.5)
+        advance(0.5)
+        await asyncio.sleep(1.5)
+        raise Unavailable("the store is compacting")
+
+    async def scenario(world: World) -> None:
+        await backed_up(world)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(IngestVerifier, "walk", fail_in_second_phase)
+            await begin(world.nodes[0])
+            await come_to(world, "checking")
+            await world.until(lambda: job_of(world).problem, 30, "the problem is reported")
+            blocked = job_of(world)
+            for _ in range(10):
+                await asyncio.sleep(1)
+                assert job_of(world) == blocked
+        assert not (await come_to(world, "done")).problem
+
+    play(0, scenario, nodes=1)
