@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
@@ -287,13 +287,11 @@ class IngestDriver:
             await self._fail(job, error.detail)
 
     async def _check(self, job: IngestJob) -> None:
-        fractions: defaultdict[int, float] = defaultdict(float)
+        fractions: dict[int, float] = {}
 
         def walk(number: int) -> Coroutine[Any, Any, Tally]:
-            def advance(fraction: float) -> None:
-                fractions[number] += fraction
-
-            return self._checking.walk(job, self._groups[number], advance)
+            report = partial(fractions.__setitem__, number)
+            return self._checking.walk(job, self._groups[number], report)
 
         at_once = WORKS_PER_NODE * len(self._pages.nodes)
         # The encoding of an initial copy has no room for fractions.

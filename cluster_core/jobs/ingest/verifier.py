@@ -10,6 +10,7 @@ the vertices scanned so far, and looks each up instead.
 
 from __future__ import annotations
 
+import itertools
 from array import array
 from collections.abc import Callable
 from typing import Final
@@ -104,21 +105,21 @@ class IngestVerifier:
         self._passed: StepCache[_Vertices] = StepCache(VERTICES_KEPT_S)
         ingest.serve(_VERIFY, self._serve_step)
 
-    async def walk(self, job: IngestJob, group: GroupId, advance: Callable[[float], None]) -> Tally:
+    async def walk(self, job: IngestJob, group: GroupId, report: Callable[[float], None]) -> Tally:
         """Verify a partition, scanning each table range once its SST files are written.
 
         Records come first: label and property entries derive from them and belong to the next
-        range. ``advance`` gets the fraction of the partition that each finished phase stands for.
+        range. After each phase, ``report`` gets the finished fraction of the partition.
         """
-        tally, phase = Tally(), 1 / (len(STRETCHES) + len(_TABLES))
+        tally, finished, phases = Tally(), itertools.count(1), len(STRETCHES) + len(_TABLES)
         for stretch in STRETCHES:
             await self._tables.write(group, job.turn, stretch)
             await self._tables.drop_runs(group, job.turn, stretch)
-            advance(phase)
+            report(next(finished) / phases)
             for table in _TABLES:
                 if stretch[0] <= table < stretch[1]:
                     tally += await self._walk_table(job, group, table)
-                    advance(phase)
+                    report(next(finished) / phases)
         return tally
 
     async def _walk_table(self, job: IngestJob, group: GroupId, table: bytes) -> Tally:

@@ -277,9 +277,9 @@ def test_the_status_shows_how_far_unfinished_partitions_are_checked() -> None:
 
 
 def test_a_check_that_keeps_failing_reports_its_problem_until_it_advances() -> None:
-    async def fail_in_second_phase(verifier, job, group, advance):
+    async def fail_in_second_phase(verifier, job, group, report):
         await asyncio.sleep(1.5)
-        advance(0.5)
+        report(0.5)
         await asyncio.sleep(1.5)
         raise Unavailable("the store is compacting")
 
