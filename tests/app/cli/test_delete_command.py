@@ -40,7 +40,9 @@ def test_a_count_below_the_confirmed_one_is_explained(
 ) -> None:
     node.count, node.steps = 1_500, list(STEPS)
     assert delete(node, "--all", "--yes") == 0
-    assert "\n300 more are gone: a request whose response was lost" in capsys.readouterr().out
+    output = capsys.readouterr()
+    assert output.out.splitlines()[-1].startswith("deleted 1,200 nodes")
+    assert "300 more are gone: a request whose response was lost" in output.err
 
 
 def test_edges_can_be_deleted_without_their_nodes(

@@ -52,7 +52,7 @@ def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: b
     console().print(f"deleted {summary[kind]:,} {which}{with_edges} in {took}")
     if (uncounted := count - summary[kind]) > 0:
         why = "a request whose response was lost, or another client, has deleted or changed them"
-        console().print(f"{uncounted:,} more are gone: {why}")
+        print(f"{uncounted:,} more are gone: {why}", file=sys.stderr)
 
 
 def _count(url: str, kind: Kind, label: str | None) -> int:
