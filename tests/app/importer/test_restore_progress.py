@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
+import msgspec
 import pytest
 
+from cluster_core.jobs.ingest.job import decode_job
+from cluster_core.jobs.standby import initial_copy
+from kotoba_server.cli.commands import restore
 from kotoba_server.importer.loading.restore_progress import watch
 
 
@@ -29,3 +33,12 @@ async def test_a_blocked_load_shows_its_problem_instead_of_a_time_left():
     await watch(api, meter := Mock(), first)
     meter.advance.assert_called_with(0, 0)
     meter.waiting.assert_called_once_with("a disk is full; see kotoba issues")
+
+
+def test_the_initial_copy_of_a_standby_is_not_taken_for_a_stopped_import(capsys):
+    with patch.multiple(initial_copy, begun=lambda job, *_: job, newest_job=Mock()):
+        initial_copy.begin_copy("primary.example:8000", Mock(), draft := Mock())
+    status = msgspec.to_builtins(decode_job(draft.put.call_args.args[1]).status())
+    with patch.multiple(restore, Api=Mock(return_value=AsyncMock()), watch=AsyncMock()):
+        restore._watched("", status | {"state": "loading"})
+    assert not capsys.readouterr().err

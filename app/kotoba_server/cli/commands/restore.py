@@ -89,7 +89,7 @@ def _watched(url: str, status: Status) -> Status:
                 is_starting = status["state"] in ("preparing", "indexing")
                 if is_starting and (warning := warning_for_store(api.status, store_bytes)):
                     meter.note(warning)
-                if status["initial"] and status["state"] == "loading" and not status["count"]:
+                if _awaits_import(status):
                     meter.note(
                         "waiting for rows; if kotoba import --bulk has stopped, run it again"
                     )
@@ -109,6 +109,12 @@ def _watched(url: str, status: Status) -> Status:
     except KeyboardInterrupt:
         why = f"interrupted; the restore goes on, and {program()} restore --watch shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
+
+
+def _awaits_import(status: Status) -> bool:
+    """True if a bulk load takes rows. Only its name tells a standby's initial copy from one."""
+    is_bulk_load = bool(status["initial"]) and not status["initial"].startswith("a copy of ")
+    return is_bulk_load and status["state"] == "loading" and not status["count"]
 
 
 def _end(status: Status, *, as_json: bool) -> None:
