@@ -252,7 +252,8 @@ oracle: $(READY) $(CLIENTS_READY)
 	@$(SEEDED) -m tests.oracle --seed $(FIRST) --count $(COUNT)
 
 regressions: $(READY) $(CLIENTS_READY)
-	@$(BIN)/python -m pytest -q tests/app/protocols/test_released_behaviour.py tests/process/test_mixed_backups.py
+	@$(BIN)/python -m pytest -q tests/app/protocols/test_released_behaviour.py tests/process/test_mixed_backups.py \
+		tests/process/test_mixed_commands.py
 	@$(SEEDED) -m tests.oracle.regressions --seed $(FIRST)
 
 soak: $(TOOLS_READY)
