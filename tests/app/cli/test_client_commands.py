@@ -78,6 +78,12 @@ def printed(function: Any, *arguments: Any, width: int = 200) -> str:
     return console.file.getvalue()
 
 
+def test_status_shows_no_size_for_a_store_that_cannot_open() -> None:
+    storage = {"state": "full", "disk_bytes": 0, "disk_free_bytes": 0}
+    text = printed(print_status, STATUS | {"storage": storage}, HEALTH)
+    assert text.endswith("storage full, the store is not open\n")
+
+
 def test_status_shows_members_leader_partitions_and_reasons() -> None:
     text = printed(print_status, STATUS, HEALTH)
     for part in (

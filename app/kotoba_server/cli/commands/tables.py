@@ -77,10 +77,9 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
         f"{replication['operations_failed']:,} failed, "
         f"{replication['total_queued_operations']:,} in flight"
     )
-    console.print(
-        f"{status['node_id']}: storage {storage['state']}, {size(storage['disk_bytes'])} used, "
-        f"{size(storage['disk_free_bytes'])} free"
-    )
+    used, free = storage["disk_bytes"], storage["disk_free_bytes"]
+    space = f"{size(used)} used, {size(free)} free" if used or free else "the store is not open"
+    console.print(f"{status['node_id']}: storage {storage['state']}, {space}")
 
 
 def _print_whole(console: Console, table: Table) -> None:
