@@ -98,7 +98,6 @@ def test_a_server_without_its_log_attracts_no_clients(tmp_path):
         cluster.wait_settled()
         healthy, _, failing = cluster.nodes.values()
         (tmp_path / "link").symlink_to(tmp_path)
-        log = (tmp_path / "link").replace(tmp_path / f"{failing.node_id}.jsonl")
         with (
             neo4j.GraphDatabase.driver(f"bolt://{healthy.bolt_address}") as driver,
             httpx.Client(base_url=failing.url, timeout=60) as client,
@@ -108,6 +107,8 @@ def test_a_server_without_its_log_attracts_no_clients(tmp_path):
                 table = driver.execute_query("CALL dbms.routing.getRoutingTable({}, 'neo4j')")
                 return failing.bolt_address in str(table.records[0]["servers"])
 
+            eventually(is_routed_to, 60)
+            log = (tmp_path / "link").replace(tmp_path / f"{failing.node_id}.jsonl")
             eventually(lambda: not is_routed_to(), 60)
             for path in ("/readyz", "/readyz/caught-up", "/v1/health"):
                 response = client.get(path)
