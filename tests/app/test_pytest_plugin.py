@@ -54,11 +54,14 @@ async def test_no_data_index_database_or_user_is_left(kotoba_db, turn):
 """
 
 WAITING = """
+import select
 import sys
 
 def test_until_it_is_ended(kotoba_db):
     print("serving", kotoba_db.http_url, flush=True)
-    sys.stdin.read()
+    # A signal that arrives just before a blocking call is handled only when that returns.
+    while not select.select([sys.stdin], [], [], 0.1)[0]:
+        pass
 """
 
 
