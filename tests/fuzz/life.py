@@ -222,7 +222,8 @@ async def _forward_a_request(world: World) -> None:
     async def forward(cluster: KotobaCluster) -> None:
         peer = await cluster.forwarding.find_owner("neo4j-transaction-1", None)
         body = partial(asyncio.sleep, 0, b"body")
-        assert await cluster.forwarding.forward(peer, b"head", body) == (b"head", b"body")
+        response = await cluster.forwarding.forward(peer, b"head", body, bytes_max=1 << 20)
+        assert response == (b"head", b"body")
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(world.nodes[1].cluster.forwarding, "local", _EchoGateway())
