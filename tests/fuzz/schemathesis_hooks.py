@@ -48,6 +48,7 @@ BEYOND_SCHEMAS: Final = (
     "applies only to the restore of a whole cluster",
     "applies only to neo4j",  # a compatibility level
     "cannot be combined with full or every_s",
+    "cannot be combined with records",  # a record page has no changes
     "must not be above upto",
     "sent with the same upto",  # a cursor of pages
     # Conditions on the current state.
@@ -134,12 +135,19 @@ def _is_wrong_refusal(case: schemathesis.Case[Any], problem: dict[str, Any]) -> 
         return False
     if _is_refused_as_bytes(case, problem):
         return False
-    if problem["detail"] == "this transaction has ended":  # a second commit
+    if _is_too_late(case, problem["detail"]):
         return False
     if _route(case) == "/v1/search" and _is_refused_by_the_index(problem):
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _is_too_late(case: schemathesis.Case[Any], detail: str) -> bool:
+    """The request is a second commit, or forces a restore past an obstacle that it lacks."""
+    if _route(case) == "/v1/restore/insist":
+        return detail.startswith("the state of the restore is ")
+    return detail == "this transaction has ended"
 
 
 def _is_anonymous_discovery(response: Response) -> bool:
