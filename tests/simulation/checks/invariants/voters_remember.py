@@ -22,6 +22,7 @@ class VotersRemember:
     def __init__(self, chain: ConfigurationChain) -> None:
         self._chain = chain
         self._homes: dict[tuple[GroupId, ReplicaId], str] = {}
+        self._had_log: set[tuple[GroupId, ReplicaId]] = set()
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:
@@ -37,9 +38,12 @@ class VotersRemember:
     def _look_for_log(self, view: ReplicaView) -> None:
         """Assert that an added voter has a log: it caught up first, and no crash may undo that."""
         configuration = self._chain.current.get(view.group)
-        if configuration is not None and view.last_written == 0:
-            if view.replica.id in self._chain.founders[view.group] and not view.replica.raft.term:
-                return  # it has voted from the start, and has not heard of its group yet
+        if view.last_written:
+            self._had_log.add((view.group, view.replica.id))
+        elif configuration is not None:
+            is_new = not view.term or (view.group, view.replica.id) not in self._had_log
+            if is_new and view.replica.id in self._chain.founders[view.group]:
+                return  # it has voted from the start, and no entry has reached it yet
             votes = configuration.is_voter(view.replica.id) and self._chain.changed(view.group)
             assert not votes, f"group {view.group}: {view.node} votes, and has nothing"
 
