@@ -136,12 +136,12 @@ def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release,
             eventually(lambda: cluster.wait_leader(PATIENCE_S) in upgraded, PATIENCE_S)
             cluster.start("node1")
             cluster.wait_ready(PATIENCE_S)
-        (cluster.folder / "a.csv").write_text("n:int\n" + "1\n" * 300)
+        (cluster.folder / "a.csv").write_text("n:int\n" + "0\n0\n3\n" * 100)
         kotoba(previous_release, cluster, "import", "--bulk", "--nodes=A=a.csv")
         eventually(lambda: not any(differences(*map(job_at, cluster.urls[:2]))), PATIENCE_S)
         assert job_at(cluster.urls[0])["nodes"] == 300
         eventually(lambda: has_read("a snapshot", 300), PATIENCE_S)
-        rows_of("MATCH (a:A) WITH a LIMIT 200 SET a.n = 2")
+        rows_of("MATCH (a:A {n: 0}) SET a.n = 1")  # also in the partition that node1 lacks
         eventually(lambda: has_read("changes", 500), PATIENCE_S)
         assert has_read("changes", 500)
         assert_clean_logs(cluster)
