@@ -147,7 +147,7 @@ test-operations: test-slow # its earlier name
 # Tests in real time wait for timers and servers. Those in virtual time take the CPU that they leave.
 # With --keep-going, every stage runs whatever the others report.
 test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
-	@$(if $(RESUME),,rm -rf $(PASSED);) mkdir -p $(PASSED)
+	@$(if $(RESUME),,rm -rf $(PASSED))
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
@@ -158,6 +158,7 @@ all-virtual-time:
 
 # A stage records the commit on which it has passed, for RESUME=1.
 stage-%:
+	@mkdir -p $(PASSED)
 	@$(if $(and $(RESUME),$(wildcard $(PASSED)/$*)),echo "$*: passed on $$(cat $(PASSED)/$*)",$(MAKE) $*)
 	@test -f $(PASSED)/$* || git describe --always --dirty > $(PASSED)/$*
 

@@ -131,6 +131,13 @@ def test_a_missing_tck_fails_unless_it_is_waived():
     assert run(*without_set_up, waive="docker,tck").returncode == 0
 
 
+@pytest.mark.slow
+def test_a_single_stage_is_recorded_in_a_fresh_clone(tmp_path):
+    stage = ("make", "stage-help", f"PASSED={tmp_path / 'passed'}")
+    assert run(*stage).returncode == 0
+    assert "help: passed on " in run(*stage, "RESUME=1").stdout
+
+
 def test_the_manual_lists_every_prerequisite():
     page = (ROOT / "docs/internals/testing.md").read_text()
     assert [name for name in PREREQUISITES if f"`{name}`" not in page] == []
