@@ -6,7 +6,9 @@ the same event-loop turn. A multi-partition operation uses two-phase commit
 batch shares log entries and network frames.
 
 Operations that change or delete the same entity take effect in their order.
-``entity_order.py`` queues them.
+``entity_order.py`` queues them. One that writes nothing is normally confirmed like a read, which
+fails when the leader is deposed, although the next leader may commit the later writes. A retry
+would then overwrite those. So unless it is the last on its entity, it is confirmed by a log entry.
 """
 
 from __future__ import annotations
@@ -257,6 +259,7 @@ class Executor:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
         postponed: dict[Digest, Job] = {}  # the last job that was put off on each entity
+        last_jobs = {job.entity: job for job in jobs}
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
@@ -269,7 +272,7 @@ class Executor:
                     unpaused = 0
                 async with pacer.step("batches", until) if until else nullcontext():
                     begun_here = self._begin_group(
-                        group, portion, postponed, deadline, durable_here
+                        group, portion, postponed, last_jobs, deadline, durable_here
                     )
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work
@@ -309,6 +312,7 @@ class Executor:
         group: GroupId,
         jobs: list[Job],
         postponed: dict[Digest, Job],
+        last_jobs: dict[Digest, Job],
         deadline: float,
         durable_here: bool,
     ) -> Awaitable[None]:
@@ -321,9 +325,10 @@ class Executor:
             for job in jobs:
                 job.error = error
                 postponed[job.entity] = job
-            return _nothing()
+            return _settle([])
         written: list[Job] = []
         confirming: list[Job] = []
+        followed: list[Job] = []  # they write nothing, but a later job on their entity may
         for job in jobs:
             if postponed and (entity := job.entity) and entity in postponed:
                 self._begin_behind(postponed[entity], job, replica, evaluation, draft)
@@ -333,19 +338,26 @@ class Executor:
             if begun is _Begun.WRITTEN:
                 written.append(job)
                 continue
-            if begun is _Begun.ANSWERED:
+            is_final = begun is _Begun.ANSWERED and not is_temporary(job.error)
+            if is_final and job.entity and last_jobs[job.entity] is not job:
+                followed.append(job)
+            elif begun is _Begun.ANSWERED:
                 confirming.append(job)
-            if begun is not _Begun.ANSWERED or is_temporary(job.error):
+            if not is_final:
                 postponed[job.entity] = job
-        applied: Awaitable[object] | None = None
-        if draft:
-            proposed = applied = replica.propose(draft, deadline)
+        waits: list[tuple[list[Job], Awaitable[object]]] = []
+        if draft or followed:
+            if not draft:
+                draft.advance(self._clock.now())
+            applied = replica.propose(draft, deadline)
             if durable_here:
-                ignore_outcome(proposed)
-                applied = replica.durable(draft.index)
-        # Confirm after proposing, because these results may depend on the proposed writes.
-        confirmed = confirm(replica) if confirming else None
-        return self._settle(written, applied, confirming, confirmed)
+                ignore_outcome(applied)
+            waits.append((written, replica.durable(draft.index) if durable_here else applied))
+            if followed:
+                waits.append((followed, applied))
+        if confirming:  # after proposing, because these results may depend on the proposed writes
+            waits.append((confirming, confirm(replica)))
+        return _settle(waits)
 
     def _begin_behind(
         self, earlier: Job, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft
@@ -359,26 +371,6 @@ class Executor:
                 return
             job.transaction = job.error = job.blocked_by = None
         job.is_held_back = True
-
-    async def _settle(
-        self,
-        written: list[Job],
-        applied: Awaitable[object] | None,
-        confirming: list[Job],
-        confirmed: Awaitable[None] | None,
-    ) -> None:
-        if applied is not None:
-            try:
-                await applied
-            except KotobaError as error:
-                for job in written:
-                    job.error = error
-        if confirmed is not None:
-            try:
-                await confirmed
-            except KotobaError as error:
-                for job in confirming:
-                    job.error = error
 
     def _begin(self, job: Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
         """Evaluate one item without yielding. An error is stored in the job, never raised."""
@@ -533,8 +525,14 @@ def _raised(outcome: OperationResult | KotobaError) -> OperationResult:
     return outcome
 
 
-async def _nothing() -> None:
-    return None
+async def _settle(waits: list[tuple[list[Job], Awaitable[object]]]) -> None:
+    """Await each condition, and give its jobs the error if it fails."""
+    for jobs, condition in waits:
+        try:
+            await condition
+        except KotobaError as error:
+            for job in jobs:
+                job.error = error
 
 
 def _detached_in_chunks(part: Part) -> EntityId:

@@ -10,7 +10,7 @@ import pytest
 
 from cluster_core.coordinator.write import merges
 from cluster_core.coordinator.write.delivery import Delivery
-from cluster_core.errors import Conflict, KotobaError, OutcomeUnknown, Overloaded
+from cluster_core.errors import Conflict, KotobaError, NoLeader, OutcomeUnknown, Overloaded
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     MergeEdge,
@@ -24,6 +24,7 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     UpdateNode,
 )
+from cluster_core.txn import executor as executor_module
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
@@ -150,6 +151,28 @@ async def with_emails(world):
     await cypher(world.nodes[0], "CREATE CONSTRAINT FOR (u:User) REQUIRE u.email IS UNIQUE")
     await cypher(world.nodes[0], "MATCH (u:User) SET u.email = u.id")
     await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize("jobs_per_turn", [1, 500])
+@pytest.mark.parametrize("email", [2, 3, 4], ids=["same key", "new key", "another new key"])
+def test_an_unconfirmed_no_op_is_not_repeated_behind_a_write(monkeypatch, jobs_per_turn, email):
+    """A deposed leader cannot confirm its reads, but its successor may commit its entries."""
+
+    async def deposed(_replica):
+        raise NoLeader("this server has stepped down")
+
+    async def scenario(world):
+        await with_emails(world)
+        ((cid,),) = await cypher(world.nodes[0], "MATCH (u:User {id: 2}) RETURN elementId(u)")
+        monkeypatch.setattr(executor_module, "confirm", deposed)
+        monkeypatch.setattr(executor_module, "JOBS_PER_TURN", jobs_per_turn)
+        changes = {"name": "old"}, {"name": "new", "email": email}
+        updates = [BatchOperation(UpdateNode(parse_cid(cid), change)) for change in changes]
+        no_op, write = await batch(world.nodes[1], updates)
+        assert await cypher(world.nodes[2], "MATCH (u:User {id: 2}) RETURN u.name") == [["new"]]
+        assert no_op.timestamp < write.timestamp
+
+    play(1, scenario)
 
 
 REPEATED = {
