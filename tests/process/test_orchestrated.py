@@ -61,13 +61,19 @@ def test_a_driver_that_dialled_a_server_outlives_it():
     with LocalCluster(3, options=options, bolt_port=free_run(3)) as cluster:
         cluster.wait_settled(WITHIN_S)
         dialled = cluster.nodes["node1"]
+
+        def routers_of(driver):
+            refresh = "CALL dbms.routing.getRoutingTable({address: $address}, 'neo4j')"
+            table = driver.execute_query(refresh, address=dialled.bolt_address, database_="neo4j")
+            return table.records[0]["servers"][0]["addresses"]
+
+        with GraphDatabase.driver(f"bolt://{dialled.bolt_address}") as direct:
+            eventually(lambda: len(routers_of(direct)) == 3, WITHIN_S, "the peers are announced")
         with GraphDatabase.driver(f"neo4j://{dialled.bolt_address}") as driver:
             driver.execute_query("CREATE ()", database_="neo4j")
             dialled.expected = False
             dialled.process.terminate()
             dialled.process.wait(WITHIN_S)
-            refresh = "CALL dbms.routing.getRoutingTable({address: $address}, 'neo4j')"
-            table = driver.execute_query(refresh, address=dialled.bolt_address, database_="neo4j")
-    routers = table.records[0]["servers"][0]["addresses"]
+            routers = routers_of(driver)
     assert routers
     assert dialled.bolt_address not in routers
