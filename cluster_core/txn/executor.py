@@ -8,7 +8,7 @@ batch shares log entries and network frames.
 Operations that change or delete the same entity take effect in their order.
 ``entity_order.py`` queues them. One that writes nothing is normally confirmed like a read, which
 fails when the leader is deposed, although the next leader may commit the later writes. A retry
-would then overwrite those. So unless it is the last on its entity, it is confirmed by a log entry.
+would then overwrite those. So if a write of its entity may follow, a log entry confirms it.
 """
 
 from __future__ import annotations
@@ -345,6 +345,8 @@ class Executor:
                 confirming.append(job)
             if not is_final:
                 postponed[job.entity] = job
+        if followed and not draft and {last_jobs[job.entity] for job in followed} <= {*confirming}:
+            confirming, followed = confirming + followed, []  # no later job writes either
         waits: list[tuple[list[Job], Awaitable[object]]] = []
         if draft or followed:
             if not draft:

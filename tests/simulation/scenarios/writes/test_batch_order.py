@@ -24,6 +24,7 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     UpdateNode,
 )
+from cluster_core.replication.replica import Replica
 from cluster_core.txn import executor as executor_module
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.key_owners import KeyOwners
@@ -171,6 +172,18 @@ def test_an_unconfirmed_no_op_is_not_repeated_behind_a_write(monkeypatch, jobs_p
         no_op, write = await batch(world.nodes[1], updates)
         assert await cypher(world.nodes[2], "MATCH (u:User {id: 2}) RETURN u.name") == [["new"]]
         assert no_op.timestamp < write.timestamp
+
+    play(1, scenario)
+
+
+def test_a_batch_of_repeated_no_ops_needs_no_log_entry(monkeypatch):
+    async def scenario(world):
+        no_op = BatchOperation(UpdateNode(await with_users(world), {"name": "old"}))
+        await asyncio.sleep(1)
+        with monkeypatch.context() as patch:
+            patch.delattr(Replica, "propose")
+            done = await batch(world.nodes[1], [no_op] * 3)
+        assert all(isinstance(outcome, OperationResult) for outcome in done)
 
     play(1, scenario)
 
