@@ -118,6 +118,7 @@ def test_shares_fall_and_answers_stay_right_while_a_cluster_doubles(tmp_path):
         load = Load(servers[0], reported_seed())
         for db in servers:
             load.check(db)
+            db.cypher("CALL db.awaitIndexes()")  # a search may have been answered by a peer
         eventually(lambda: all(all(shares(db)) for db in servers), WITHIN_S, "all is built")
         whole = list(map(min, zip(*map(shares, servers), strict=True)))
         assert whole[0] > BUDGET_BYTES
