@@ -12,6 +12,7 @@ from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, Reque
 from cluster_core.graph.evaluation.parts import Answer, Part
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.requests.operations import TransactionResult
+from cluster_core.replication.evaluation import Evaluation
 from cluster_core.txn.items import result_of
 from cluster_core.txn.records import PrepareItem, RecordState, TransactionRecord
 
@@ -68,6 +69,7 @@ class Transaction:
         "begin",
         "commit",
         "error",
+        "evaluation",
         "finishing",
         "holding",
         "home",
@@ -104,6 +106,8 @@ class Transaction:
         """Participants that neither prepared nor rejected their parts."""
         self.predecessor: Transaction | None = None
         """If set, this attempt commits only right after that one, in the same log entry."""
+        self.evaluation: Evaluation | None = None
+        """If set, it commits only in this evaluation's term, and so after that term's entries."""
         self.resumed = False
         self.again = False
         self.needs_locks = False

@@ -6,6 +6,10 @@ entity are *held back* in a queue until it ends.
 Updates that only check keys in other partitions leave the queue *pipelined*: they are prepared
 together, and the home evaluates them in order, for one log entry. Those behind one that does not
 commit are aborted, and held back again.
+
+A job does not wait for the log entry of an earlier one: within one term, its own entry implies
+that one. So a pass stays in the term in which it began, and a job that outlasts the pass first
+learns the fate of the earlier ones.
 """
 
 from __future__ import annotations
@@ -14,10 +18,11 @@ import asyncio
 from collections import deque
 from typing import Final
 
-from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.errors import (
     InternalError,
     KotobaError,
+    NoLeader,
     OutcomeUnknown,
     RetryError,
     Unavailable,
@@ -31,13 +36,14 @@ from cluster_core.graph.requests.operations import (
     UpdateEdge,
     UpdateNode,
 )
+from cluster_core.replication.evaluation import Evaluation
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.items import Item
 from cluster_core.txn.repeats import Repeats
 from cluster_core.txn.wanted_edge_keys import WantedEdgeKeys
 
-__all__ = ["HeldBack", "Job", "error_behind", "is_temporary"]
+__all__ = ["HeldBack", "Job", "PassOrder", "error_behind", "is_temporary"]
 
 RELEASED_MAX: Final = 250
 """The jobs that leave one queue for a pass, which bounds the aborts behind a failure."""
@@ -97,6 +103,34 @@ class Job:
         if self.error is not None:
             return self.error
         return self.result or InternalError("an operation ended without an outcome")
+
+
+class PassOrder:
+    """What keeps the order within one pass, which attempts each of its jobs once."""
+
+    def __init__(self, jobs: list[Job]) -> None:
+        self._jobs = jobs
+        self._evaluations: dict[GroupId, Evaluation] = {}
+        self.last_jobs: Final = {job.entity: job for job in jobs}
+        self.postponed: Final[dict[Digest, Job]] = {}
+        """The last job that was put off on each entity."""
+
+    def require_same_term(self, evaluation: Evaluation) -> None:
+        """Raise NoLeader if the entries of the pass's earlier portions may have been replaced."""
+        if self._evaluations.setdefault(evaluation.group, evaluation) is not evaluation:
+            raise NoLeader("the leader changed during this batch; try again")
+
+    def end(self, late: list[Job]) -> list[Job]:
+        """Fail what is put off behind a job that may be retried. Return the rest of ``late``."""
+        errors: dict[Digest, RetryError] = {}
+        remaining = dict.fromkeys(late)
+        for job in self._jobs if self.postponed else ():
+            if job.entity in errors and (job in remaining or is_blocked(job.error)):
+                job.error, job.blocked_by = errors[job.entity], None
+                remaining.pop(job, None)
+            elif job.entity and (error := error_behind(job.error)):
+                errors[job.entity] = error
+        return [*remaining]
 
 
 class _Queue:

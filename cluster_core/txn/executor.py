@@ -66,7 +66,7 @@ from cluster_core.txn.attempt import Request
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.claims.claimant import Claimant, Claimants
 from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
-from cluster_core.txn.entity_order import HeldBack, Job, is_temporary
+from cluster_core.txn.entity_order import HeldBack, Job, PassOrder, is_temporary
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     recall,
@@ -258,8 +258,7 @@ class Executor:
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
-        postponed: dict[Digest, Job] = {}  # the last job that was put off on each entity
-        last_jobs = {job.entity: job for job in jobs}
+        order = PassOrder(jobs)
         unpaused, pacer = 0, self._router.host.pacer
         until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
@@ -271,9 +270,7 @@ class Executor:
                     await give_way(LOCK_HOLDERS)
                     unpaused = 0
                 async with pacer.step("batches", until) if until else nullcontext():
-                    begun_here = self._begin_group(
-                        group, portion, postponed, last_jobs, deadline, durable_here
-                    )
+                    begun_here = self._begin_group(group, portion, order, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work
         blocked = [job for job in jobs if job.blocked_by is not None]
@@ -282,7 +279,7 @@ class Executor:
         if begun:
             waits.append(asyncio.ensure_future(self._run_transactions(begun, deadline)))
         await asyncio.gather(*waits)
-        return blocked + [job for job in begun if job.again]
+        return order.end(blocked + [job for job in begun if job.again])
 
     def _portions(
         self, group: GroupId, jobs: list[Job], work_max: int
@@ -308,17 +305,13 @@ class Executor:
             return 0  # evaluation reports it for this job alone
 
     def _begin_group(
-        self,
-        group: GroupId,
-        jobs: list[Job],
-        postponed: dict[Digest, Job],
-        last_jobs: dict[Digest, Job],
-        deadline: float,
-        durable_here: bool,
+        self, group: GroupId, jobs: list[Job], order: PassOrder, deadline: float, durable_here: bool
     ) -> Awaitable[None]:
         """Evaluate and propose without yielding. The awaitable settles the jobs."""
+        postponed, last_jobs = order.postponed, order.last_jobs
         try:
             replica, evaluation = self._router.leading(group)
+            order.require_same_term(evaluation)
             replica.require_open()
             draft = replica.draft()
         except RetryError as error:
@@ -438,6 +431,7 @@ class Executor:
                 job.edge_keys = job.edge_keys or WantedEdgeKeys(self._owners, self._partitions)
                 parts = job.edge_keys.complete(parts)
             job.transaction = self._transactions.begin(request, parts, job.begin)
+            job.transaction.evaluation = evaluation
             return _Begun.TRANSACTION
         _require_unlocked(evaluation, own)
         outcomes = [evaluate(part, evaluation, self._config.limits) for part in own]

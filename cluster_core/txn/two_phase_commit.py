@@ -352,7 +352,7 @@ class TwoPhaseCommit:
         committing: list[Transaction] = []
         for transaction in transactions:
             try:
-                _require_predecessor(transaction, committing)
+                _require_predecessors(transaction, committing, evaluation)
                 self._commit_one(transaction, replica, evaluation, draft)
             except LocksHeld as held:
                 blocked[transaction] = evaluation.locks.released(held.entity)
@@ -472,7 +472,11 @@ def _is_unsettled(transaction: Transaction) -> bool:
     )
 
 
-def _require_predecessor(transaction: Transaction, committing: list[Transaction]) -> None:
+def _require_predecessors(
+    transaction: Transaction, committing: list[Transaction], evaluation: Evaluation
+) -> None:
+    if transaction.evaluation not in (None, evaluation):
+        raise Conflict("the leader changed, so an earlier operation on this entity may be lost")
     if transaction.predecessor and [transaction.predecessor] != committing[-1:]:
         raise Conflict("an earlier operation on this entity has not committed")
 
