@@ -27,6 +27,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.replication.replica import Replica
 from cluster_core.txn import executor as executor_module
 from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.chaos import Chaos
@@ -198,19 +199,20 @@ REPEATED = {
 @pytest.mark.parametrize("idempotency_key", [None, "key"])
 @pytest.mark.parametrize("kind", REPEATED)
 def test_repeats_need_no_lookups_or_commits_of_their_own(monkeypatch, kind, idempotency_key):
-    steps = []
+    lookups, attempts = [], []
 
-    def counted(method):
-        return lambda *arguments: steps.append(method) or method(*arguments)
+    def counted(calls, method):
+        return lambda *arguments: calls.append(method) or method(*arguments)
 
     async def scenario(world):
         await with_emails(world)
-        monkeypatch.setattr(TwoPhaseCommit, "begin", counted(TwoPhaseCommit.begin))
-        monkeypatch.setattr(KeyOwners, "each", counted(KeyOwners.each))
+        monkeypatch.setattr(Transaction, "__init__", counted(attempts, Transaction.__init__))
+        monkeypatch.setattr(KeyOwners, "each", counted(lookups, KeyOwners.each))
         done = await batch(world.nodes[1], REPEATED[kind] * 40, idempotency_key=idempotency_key)
         codes = {getattr(outcome, "code", "ok") for outcome in done}
         assert codes == {"already_exists" if kind == "failures" else "ok"}
-        assert len(steps) < 30
+        assert 0 < len(lookups) < 30
+        assert len(attempts) < 30
 
     play(1, scenario)
 
