@@ -26,6 +26,7 @@ from cluster_core.errors import (
     OutcomeUnknown,
     RetryError,
     TargetFailed,
+    TooLarge,
     Unavailable,
 )
 from cluster_core.jobs.archive.manifests import Span
@@ -67,7 +68,8 @@ class RetryBudget:
         if isinstance(error, RetryError | OutcomeUnknown):
             return
         self._deadline = self._deadline or within(self._seconds)
-        if isinstance(error, HistoryCollected | HistoryLost | NotFound) or now() >= self._deadline:
+        is_final = isinstance(error, HistoryCollected | HistoryLost | NotFound | TooLarge)
+        if is_final or now() >= self._deadline:
             raise error
 
 

@@ -22,6 +22,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.jobs.archive import repository
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.segments import decode_page
@@ -325,6 +326,22 @@ def test_a_backup_that_crashes_is_a_failed_backup_and_the_next_one_runs(monkeypa
 
     (logged,) = simulate(0, scenario, config=FORGETS_SOON).failures
     assert "crashed" in logged
+
+
+def test_a_manifest_that_is_too_large_is_encoded_once(monkeypatch):
+    encode, manifests = repository.encode_manifest, []
+
+    async def scenario(world):
+        archive = await Archive(world).open()
+        await archive.ask()
+        assert "cannot list" in await archive.failure()
+        assert len(manifests) == 1
+
+    monkeypatch.setattr(repository, "MANIFEST_BYTES_MAX", 200)
+    monkeypatch.setattr(
+        repository, "encode_manifest", lambda it: manifests.append(it) or encode(it)
+    )
+    play(0, scenario, config=FORGETS_SOON)
 
 
 @pytest.mark.slow
