@@ -8,7 +8,8 @@ retained state (``mvcc_gc.py``). Each opens a scan there, hashes it in the backg
 share of a core, and reports the digest to the leader. A large partition takes many checkpoints, one
 for each range (``range_digest.py``). The next follows as soon as all connected replicas agree, and
 otherwise after the interval: a replica that is still hashing would skip it. A range whose digests
-differed is checked again, so a missing report or a lost verdict does not postpone its repair.
+differed is checked again, so a missing report or a lost verdict does not postpone its repair. If
+all voters have reported and no quorum agrees, the check moves on.
 
 **Verdict.** If a quorum of voters agrees on a digest, every replica with another digest has
 diverged. Without such a quorum no replica is blamed, so a quorum of healthy replicas always
@@ -144,7 +145,7 @@ class ConsistencyChecker:
         self._rests: dict[GroupId, bytes] = {}
         """The start of the range after that checkpoint's, where any new leader continues."""
         self._ranges: dict[GroupId, bytes] = {}
-        """The range of the last checkpoint that this server has proposed for each group."""
+        """The range of each group's last checkpoint, unless repeating it cannot give a verdict."""
         self._digests: dict[GroupId, tuple[int, dict[ReplicaId, bytes]]] = {}
         """The digests reported for the newest checkpoint of each group that this server leads."""
         self._distrusted: set[GroupId] = set()
@@ -268,13 +269,14 @@ class ConsistencyChecker:
 
     def _next_range(self, group: GroupId) -> bytes:
         _, digests = self._digests.get(group, (0, {}))
-        if len(set(digests.values())) <= 1 or group not in self._ranges:
-            size = math.ceil(RANGE_BYTES * self._config.consistency_check_share)
-            self._ranges[group] = encode_range(self._rests.get(group, b""), size)
-        return self._ranges[group]
+        if len(set(digests.values())) > 1 and group in self._ranges:
+            return self._ranges[group]
+        size = math.ceil(RANGE_BYTES * self._config.consistency_check_share)
+        return encode_range(self._rests.get(group, b""), size)
 
     def _open(self, replica: Replica, entry: Entry) -> None:
         """Open a scan, while the engine holds exactly the state at the checkpoint ``entry``."""
+        self._ranges[replica.group] = entry.data
         if replica.failed is not None or replica.comparing or len(self._readings) >= PENDING_MAX:
             return
         replica.comparing = True
@@ -380,6 +382,7 @@ class ConsistencyChecker:
                 return
         if all(voter in digests for voter in replica.raft.voters):
             log.error("the replicas of %s differ, and no quorum agrees", title_of(replica.group))
+            self._ranges.pop(replica.group, None)
 
     def _declare_diverged(self, replica: Replica, verdict: _Verdict) -> None:
         name = f"verdict on {verdict.group}/{verdict.replica}"

@@ -23,7 +23,7 @@ from cluster_core.replication import consistency_check
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mode import Mode
-from cluster_core.replication.range_digest import WHOLE_GROUP
+from cluster_core.replication.range_digest import WHOLE_GROUP, encode_range
 from cluster_core.replication.watches import Watch
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
@@ -241,6 +241,38 @@ def test_a_range_is_checked_again_until_its_digests_agree(monkeypatch: pytest.Mo
         await leader.report(2, leader.comparison._digests[GROUP][1][1], index=2)
         await asyncio.sleep(101)
         assert proposed[2] != proposed[1]
+        comparing.cancel()
+
+    monkeypatch.setattr(consistency_check, "RANGE_BYTES", 1)
+    run(scenario())
+
+
+def test_a_new_leader_checks_its_predecessors_range_again() -> None:
+    async def scenario() -> None:
+        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        comparing = asyncio.ensure_future(leader.comparison.run())
+        differing = encode_range(b"", 1)
+        leader.host.on_checkpoint(leader.replica, checkpoint(1, differing))
+        await asyncio.sleep(5)
+        await leader.report(2, OTHER, index=1)
+        await asyncio.sleep(101)
+        assert proposed[0] == differing
+        comparing.cancel()
+
+    run(scenario())
+
+
+def test_a_range_without_an_agreeing_quorum_does_not_hold_up_the_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def scenario() -> None:
+        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        comparing = asyncio.ensure_future(leader.comparison.run())
+        await asyncio.sleep(101)
+        await leader.report(2, OTHER, index=1)
+        await leader.report(3, THIRD, index=1)
+        await asyncio.sleep(101)
+        assert proposed[1] != proposed[0]
         comparing.cancel()
 
     monkeypatch.setattr(consistency_check, "RANGE_BYTES", 1)
