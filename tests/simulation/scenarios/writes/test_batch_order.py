@@ -33,8 +33,9 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import play
+from tests.simulation.schedules.batches import batch, with_emails, with_users
 from tests.simulation.schedules.lock_waits import HOLD, waiting
-from tests.simulation.schedules.open_transactions import Session, prepared
+from tests.simulation.schedules.open_transactions import Session
 from tests.simulation.schedules.progress import cypher
 
 pytestmark = pytest.mark.simulation
@@ -60,19 +61,6 @@ def update_by_key(number, properties):
 def merge_edge(properties):
     ends = {"source_cid": key(1), "target_cid": key(2)}
     return FindingOperation(MergeEdge(label="KNOWS", properties=properties), ends)
-
-
-async def with_users(world):
-    """Return the digest of user 2."""
-    await prepared(world)
-    node = world.nodes[0]
-    await cypher(node, "CREATE CONSTRAINT FOR (u:User) REQUIRE u.id IS UNIQUE")
-    made = "UNWIND [1, 2] AS id CREATE (u:User {id: id, name: 'old'}) RETURN elementId(u)"
-    return parse_cid((await cypher(node, made))[1][0])
-
-
-def batch(node, operations, **options):
-    return node.ask(lambda cluster: cluster.execute_batch(operations, **options))
 
 
 DELETE_FIRST = FindingOperation(DeleteNode(b""), {"cid": key(1)})
@@ -146,13 +134,6 @@ def test_the_last_operation_on_an_entity_wins(operations, read, idempotency_key)
         assert await cypher(world.nodes[2], read) == [[5]]
 
     play(1, scenario)
-
-
-async def with_emails(world):
-    await with_users(world)
-    await cypher(world.nodes[0], "CREATE CONSTRAINT FOR (u:User) REQUIRE u.email IS UNIQUE")
-    await cypher(world.nodes[0], "MATCH (u:User) SET u.email = u.id")
-    await asyncio.sleep(1)
 
 
 @pytest.mark.parametrize("jobs_per_turn", [1, 500])

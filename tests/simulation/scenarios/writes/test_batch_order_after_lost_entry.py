@@ -12,7 +12,7 @@ from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.world import play
-from tests.simulation.scenarios.writes.test_batch_order import batch, with_emails
+from tests.simulation.schedules.batches import batch, with_emails
 from tests.simulation.schedules.open_transactions import Session
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import (
