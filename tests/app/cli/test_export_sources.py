@@ -138,10 +138,14 @@ async def test_an_export_goes_on_without_its_pin(server, export, monkeypatch, er
 
 @pytest.mark.full
 @pytest.mark.parametrize("user", ["ada", "root"])
-async def test_progress_rises_through_the_partitions(export, monkeypatch, user):
+async def test_progress_rises_through_the_partitions(server, export, monkeypatch, user):
+    await server[0].create_database(database := f"progress-{user}", 4)
+    async with AsyncClient(server[1], api_key=KEY, database=database) as db:
+        for _ in range(30):  # the nodes of one statement may share a partition, and so a page
+            await db.cypher("CREATE (:Point)")
     monkeypatch.setattr(snapshot, "PAGE_ROWS", 1)
     with patch.object(Meter, "advance") as advance:
-        await export(user)
+        await export(user, database=database)
     positions = [call.args[0] for call in advance.call_args_list[:30]]
     assert positions == sorted(positions)
     assert 0 < positions[0] < positions[-1] <= 1
