@@ -106,7 +106,7 @@ class Job:
 
 
 class PassOrder:
-    """What keeps the order within one pass, which attempts each of its jobs once."""
+    """Per-entity ordering state of one pass. A pass attempts each of its jobs once."""
 
     def __init__(self, jobs: list[Job]) -> None:
         self._jobs = jobs
