@@ -48,6 +48,7 @@ from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.evaluation.decompose import too_many_edges
 from cluster_core.graph.evaluation.evaluate_write_set import Writes, delete_edge_record
 from cluster_core.graph.evaluation.parts import Change, DropEdge, DropEdgeIn, encode_change
+from cluster_core.graph.model.records import EDGE, record_kind, split_edge
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
@@ -341,23 +342,42 @@ def _evaluate_halves(
 
     The vertex is locked in every partition, so its edges can only disappear. A half whose adjacency
     entry is gone was deleted by an earlier delivery of the same chunk, and is skipped.
+
+    An edge's record is written and deleted together with its OUT entry, so a live record spares the
+    lookup of the entry. In a large store, each lookup reads a block of its own.
     """
     group = view.group
     entities = keys.table_prefix(group, keys.ENTITY)
     for at in range(0, len(halves), LOOKUP_HALVES):
-        batch = halves[at : at + LOOKUP_HALVES]
-        entries = [_entry_of(group, half) for half in batch]
-        records = [entities + id_of(half.digest) for half in batch if type(half) is DropEdge]
-        found = view.newest_each(entries) | view.newest_each(records)
-        live = {key: value for key, (_, value) in found.items() if value}
-        for half, entry in zip(batch, entries, strict=True):
-            if entry not in live:
-                yield [], None
-            elif type(half) is DropEdge and (key := entities + id_of(half.digest)) in live:
-                writes, change = delete_edge_record(key, live[key], view)
+        batch = {_entry_of(group, half): half for half in halves[at : at + LOOKUP_HALVES]}
+        record_keys = {
+            entry: entities + id_of(half.digest)
+            for entry, half in batch.items()
+            if type(half) is DropEdge
+        }
+        found = _live(view, [*record_keys.values()])
+        records = {
+            entry: (key, found[key])
+            for entry, key in record_keys.items()
+            if key in found and _is_record_of(batch[entry], found[key])
+        }
+        listed = _live(view, [entry for entry in batch if entry not in records])
+        for entry in batch:
+            if entry in records:
+                writes, change = delete_edge_record(*records[entry], view)
                 yield [*writes, (entry, b"")], change
             else:
-                yield [(entry, b"")], None
+                yield [(entry, b"")] if entry in listed else [], None
+
+
+def _live(view: Evaluation, user_keys: list[bytes]) -> dict[bytes, bytes]:
+    return {key: value for key, (_, value) in view.newest_each(user_keys).items() if value}
+
+
+def _is_record_of(half: EdgeHalf, record: bytes) -> bool:
+    """False if another entity has taken the id since an earlier delivery deleted the edge."""
+    ends = id_of(half.source) + id_of(half.target)
+    return record_kind(record) == EDGE and split_edge(record)[:2] == (half.label, ends)
 
 
 def _entry_of(group: GroupId, half: EdgeHalf) -> bytes:

@@ -14,6 +14,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, group_of, id_of, partition_of
 from cluster_core.errors import NotFound, PreconditionFailed, TooLarge
+from cluster_core.graph.evaluation.parts import DropEdge, DropEdgeIn
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import (
     BatchOperation,
@@ -29,7 +30,7 @@ from cluster_core.replication.locking.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
 from cluster_core.scan.results import CountRow
-from cluster_core.storage import keys
+from cluster_core.storage import keys, mvcc
 from cluster_core.txn import detach, executor
 from cluster_core.txn.detach import EdgeDeletion, EdgesRequest
 from cluster_core.txn.records import RecordState, decode_transaction
@@ -321,3 +322,36 @@ async def test_an_interrupted_detach_is_finished_by_the_sweep(
     await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=60_000)
     assert await count(cluster, "edges") == 0
     assert failures
+
+
+async def test_a_chunk_looks_up_one_key_for_each_half(monkeypatch):
+    async with single_node(ClusterConfig(partition_count=1)) as cluster:
+        hub, other = await execute(cluster, [CreateNode()] * 2)
+        edges = await execute(cluster, [CreateEdge("SPOKE", other, hub)] * 10)
+        halves = [half(it, "SPOKE", other, hub) for it in edges for half in (DropEdge, DropEdgeIn)]
+        looked_up, newest_each = [], mvcc.newest_each
+
+        def counting(engine, user_keys):
+            looked_up.extend(user_keys)
+            return newest_each(engine, user_keys)
+
+        monkeypatch.setattr(mvcc, "newest_each", counting)
+        evaluated = evaluate(cluster, halves)
+        assert len(looked_up) == len(halves)
+        assert [change.entity for _, change in evaluated[::2]] == edges
+        assert all(writes and change is None for writes, change in evaluated[1::2])
+
+
+async def test_a_repeated_chunk_spares_an_entity_that_has_taken_the_id_of_its_edge():
+    async with single_node(ClusterConfig(partition_count=1)) as cluster:
+        hub, other, third = await execute(cluster, [CreateNode()] * 3)
+        ends = [("SPOKE", other, hub), ("SPOKE", other, third), ("RIM", other, hub)]
+        deleted, *takers = await execute(cluster, [CreateEdge(*it) for it in ends])
+        await execute(cluster, [DeleteEdge(deleted)])
+        halves = [DropEdge(id_of(it), *ends[0]) for it in (deleted, third, *takers)]
+        assert evaluate(cluster, halves) == [([], None)] * 4
+
+
+def evaluate(cluster, halves):
+    view = cluster.node.host.replicas[group_of(0)].evaluation
+    return list(detach._evaluate_halves(halves, view))
