@@ -91,8 +91,10 @@ class ColumnFiller:
             is_left = np.ones(len(rows), np.bool_)
             async with aclosing(table.scans(rows)) as scans:
                 async for some, scan in scans:
-                    done = await self._fill_from(scan, some, wanted, filled)
-                    is_left[rows.searchsorted(done)], self._inspected[done] = False, True
+                    is_odd = await self._fill_from(scan, some, wanted, filled)
+                    begin = rows.searchsorted(some[0])
+                    is_left[begin : begin + len(some)] = is_odd
+                    self._inspected[some[~is_odd]] = True
             rows = rows[is_left]
         async with aclosing(decoded_runs(table, rows, wanted, self._spend)) as runs:
             async for some, decoded in runs:
@@ -107,7 +109,10 @@ class ColumnFiller:
     async def _fill_from(
         self, scan: PayloadScan, rows: Array, wanted: tuple[str, ...], filled: dict[str, None]
     ) -> Array:
-        """Fill the columns in ``filled``, and add the others that occur. Return the rows done."""
+        """Fill the columns in ``filled``, and add the others that occur.
+
+        Return a mask of the rows that the scan could not decode.
+        """
         is_odd, found = scan.read(wanted)
         done: Array = rows[~is_odd]
         for name, parts in zip(wanted, found, strict=True):
@@ -120,4 +125,4 @@ class ColumnFiller:
                     else:
                         column.fill_data(rows.take(chosen), tag, values)
                 column.fill_nulls(done)
-        return done
+        return is_odd
