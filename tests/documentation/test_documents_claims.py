@@ -103,6 +103,7 @@ CLAIMS: Final = (
     Claim("docs/operate/docker.md", _CONTAINERS, count=17),
     Claim("docs/operate/kubernetes.md", _PODS, under="Log queries", count=1),
     Claim("docs/operate/kubernetes.md", "kubernetes/test_operations.py"),
+    Claim("docs/operate/kubernetes-clients.md", _PODS, under="Pace a restart"),
     Claim("docs/operate/kubernetes-clients.md", _PODS, under="Use a public certificate"),
     Claim("docs/operate/kubernetes-clients.md", "kubernetes/test_operations.py", count=1),
     Claim("docs/operate/kubernetes-data.md", _PODS, count=8),

@@ -38,20 +38,25 @@ def image_of(variable):
 
 @pytest.fixture(scope="module")
 def upgraded(tmp_path_factory):
-    """Upgrade first the chart and then the image, and only then set the advised routing."""
+    """Upgrade first the chart and then the image, and only then set the advised routing.
+
+    Until then drivers are routed to pods, so each step is paced as the manual says.
+    """
     previous, current = image_of("KOTOBA_TEST_PREVIOUS_IMAGE"), image_of("KOTOBA_TEST_IMAGE")
     with temporary_namespace(tmp_path_factory.mktemp("pods")) as shell:
         release = PodRelease(shell)
-        (shell.functions,) = typed_in(MANUAL, under="Change values and upgrade")
+        (change,) = typed_in(MANUAL, under="Change values and upgrade")
+        paced, set_routing = typed_in(CLIENTS, under="Pace a restart")
+        shell.functions = f"{change}\n{paced}"
         shell.do(f"helm install graph {shell.previous_chart()} {previous} {SMALL} --wait")
         for command in typed_in(MANUAL, under="Install")[1:]:
             shell.do(command)
         release.start_writers(required_variable("KOTOBA_TEST_IMAGE"))
         for command in (
-            "helm upgrade graph ./helm --reuse-values --wait --timeout 1h",
-            f"change {current}",
+            "paced helm upgrade graph ./helm --reuse-values --wait --timeout 1h",
+            f"paced change {current}",
             # No wait may run out, however slow the machine is.
-            "change --set service.routing=dialled,stopWaitSeconds=3600",
+            f"{set_routing} --set stopWaitSeconds=3600",
         ):
             shell.do(command)
             release.check_writes()
