@@ -102,9 +102,10 @@ def _provider(oidc_file: Path) -> Iterator[str]:
         lines = f"well_known_discovery_uri={url}", "audience=kotoba", "claims.groups=groups"
         oidc_file.write_text("".join(f"dbms.security.oidc.local.{line}\n" for line in lines))
         claims = {"iss": url, "aud": "kotoba", "sub": "client", "groups": "admin"}
+        signer = jwt.PyJWK(RSAAlgorithm.to_jwk(key, as_dict=True))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield jwt.encode({**claims, "exp": time.time() + _TOKEN_S}, key, "RS256")
+            yield jwt.encode({**claims, "exp": time.time() + _TOKEN_S}, signer, "RS256")
         finally:
             server.shutdown()
 

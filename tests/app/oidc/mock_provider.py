@@ -26,8 +26,10 @@ class MockProvider:
     def rotate(self, key=None, algorithm="ES256"):
         """Sign with a new key, and withdraw the previous one."""
         self._rotations += 1
-        self.key, self.algorithm = key or ec.generate_private_key(ec.SECP256R1()), algorithm
-        jwk = jwt.get_algorithm_by_name(algorithm).to_jwk(self.key.public_key(), as_dict=True)
+        key, self.algorithm = key or ec.generate_private_key(ec.SECP256R1()), algorithm
+        to_jwk = jwt.get_algorithm_by_name(algorithm).to_jwk
+        self.key = jwt.PyJWK(to_jwk(key, as_dict=True), algorithm)
+        jwk = to_jwk(key.public_key(), as_dict=True)
         self.documents["/keys"] = {"keys": [jwk | {"kid": str(self._rotations)}]}
 
     def token(self, *, header=None, **claims):

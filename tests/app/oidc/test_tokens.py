@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import async_solipsism
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
+from jwt import PyJWK
 from jwt.algorithms import HMACAlgorithm
 
 from cluster_core.common.config import LimitConfig
@@ -83,15 +84,37 @@ async def test_a_refusal_names_the_faulty_claim(provider, claim, value):
 
 @in_virtual_time
 async def test_only_a_private_key_of_the_provider_can_sign(provider):
-    provider.documents["/keys"]["keys"].append(HMACAlgorithm.to_jwk("s" * 32, as_dict=True))
+    secret = HMACAlgorithm.to_jwk("s" * 32, as_dict=True)
+    provider.documents["/keys"]["keys"].append(secret)
     async with trusting(provider) as sign_on:
         with pytest.raises(TokenRefused, match="signature"):
             await verify(sign_on, MockProvider().token())
         with pytest.raises(TokenRefused, match="invalid"):
             await verify(sign_on, provider.token()[1:])
-        for provider.key, provider.algorithm in ((None, "none"), ("s" * 32, "HS256")):
+        for provider.key, provider.algorithm in ((None, "none"), (PyJWK(secret), "HS256")):
             with pytest.raises(TokenRefused, match="algorithm"):
                 await verify(sign_on, provider.token(header={}))
+
+
+@in_virtual_time
+async def test_a_key_that_names_its_algorithm_verifies_no_other(provider):
+    provider.rotate(rsa.generate_private_key(65537, 2048), "PS384")
+    async with trusting(provider) as sign_on:
+        token = await verify(sign_on, provider.token())
+        provider.documents["/keys"]["keys"][0]["alg"] = "RS256"
+        await asyncio.sleep(601)
+        assert token.key.is_withdrawn
+        with pytest.raises(TokenRefused, match="signature"):
+            await verify(sign_on, provider.token())
+
+
+@pytest.mark.filterwarnings("ignore::jwt.warnings.InsecureKeyLengthWarning")  # of the signer
+@in_virtual_time
+async def test_a_short_key_is_refused(provider):
+    provider.rotate(rsa.generate_private_key(65537, 1024), "RS256")
+    async with trusting(provider) as sign_on:
+        with pytest.raises(TokenRefused, match="2048"):
+            await verify(sign_on, provider.token())
 
 
 @in_virtual_time

@@ -11,7 +11,7 @@ import json
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
@@ -64,6 +64,8 @@ class SigningKey:
     id: str | None
     public_key: Any
     algorithms: tuple[str, ...]
+    by_algorithm: dict[str, jwt.PyJWK] = field(compare=False)
+    """PyJWT binds a key to one algorithm, and its keys compare only by identity."""
     is_withdrawn: bool = False
 
 
@@ -251,4 +253,6 @@ def _signing_key(jwk: dict[str, Any]) -> SigningKey | None:
     if key.algorithm_name not in ALGORITHMS or jwk.get("use", "sig") != "sig" or "d" in jwk:
         return None
     is_any_rsa = key.key_type == "RSA" and "alg" not in jwk
-    return SigningKey(key.key_id, key.key, _RSA if is_any_rsa else (key.algorithm_name,))
+    algorithms = _RSA if is_any_rsa else (key.algorithm_name,)
+    by_algorithm = {algorithm: jwt.PyJWK(jwk, algorithm) for algorithm in algorithms}
+    return SigningKey(key.key_id, key.key, algorithms, by_algorithm)

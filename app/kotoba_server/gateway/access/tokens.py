@@ -94,11 +94,13 @@ class SingleSignOn:
         provider = await self._provider_of(unverified["payload"])
         audience_claim = _audience_claim(provider.settings)
         for key in await provider.keys_for(unverified["header"].get("kid")):
+            if algorithm not in key.algorithms:
+                continue
             try:
                 claims = jwt.decode(
                     text,
-                    key.public_key,
-                    key.algorithms,
+                    key.by_algorithm[algorithm],
+                    [algorithm],
                     audience=provider.settings.audience,
                     issuer=provider.issuer,
                     leeway=LEEWAY_S,
@@ -109,7 +111,7 @@ class SingleSignOn:
                         "enforce_minimum_key_length": True,
                     },
                 )
-            except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
+            except jwt.InvalidSignatureError:
                 continue
             login = _login(claims, provider.settings)
             self._check_groups_claim(claims, provider.settings)
