@@ -24,6 +24,7 @@ from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
 from tests.neo4j_server import real_neo4j
 from tests.prerequisites import require
+from tests.routing import wait_routed
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
@@ -81,7 +82,7 @@ def three_servers(folder, **settings):
     make_certificates(certs, [NodeSpec(f"node{number}", (HOST,)) for number in (1, 2, 3)])
     options = {"partition_count": 6, "admin_key_file": key, **settings}
     with LocalCluster(folder=folder, certs=certs, options=options, bolt_port=free_run(3)) as three:
-        three.wait_settled(WITHIN_S)
+        wait_routed(three, WITHIN_S, KEY)
         yield three
 
 

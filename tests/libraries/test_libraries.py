@@ -20,6 +20,7 @@ from neo4j import GraphDatabase
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
 from tests.libraries.packages import NODE_BIN, exclusively, node_modules
+from tests.routing import wait_routed
 
 pytestmark = [pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -66,7 +67,7 @@ def cluster(tmp_path_factory):
     (folder / "admin.key").write_text(KEY)
     options = {"partition_count": 8, "admin_key_file": folder / "admin.key"}
     with LocalCluster(folder=folder, options=options, bolt_port=free_run(3)) as servers:
-        servers.wait_settled(120)
+        wait_routed(servers, 120, KEY)
         yield servers
 
 

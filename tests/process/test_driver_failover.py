@@ -11,6 +11,7 @@ import pytest
 from neo4j.exceptions import IncompleteCommit
 
 from tests.process.namespaces import NamespaceCluster, three_hosts
+from tests.routing import wait_routed
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -37,7 +38,7 @@ def servers(network, tmp_path_factory):
 
 @pytest.fixture
 def cluster(servers):
-    servers.wait_settled(WITHIN_S)
+    wait_routed(servers, WITHIN_S)
     return servers
 
 

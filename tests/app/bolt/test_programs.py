@@ -18,6 +18,7 @@ from neo4j.exceptions import DatabaseError, IncompleteCommit, ServiceUnavailable
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
+from tests.routing import wait_routed
 from tests.seeds import reported_seed
 from tests.waiting import eventually
 
@@ -41,7 +42,7 @@ def cluster(folder: Path) -> Iterator[LocalCluster]:
     with LocalCluster(
         folder=folder, certs=folder / "certs", options=options, bolt_port=free_run(3)
     ) as nodes:
-        nodes.wait_settled(PATIENCE_S)
+        wait_routed(nodes, PATIENCE_S, KEY)
         yield nodes
 
 
