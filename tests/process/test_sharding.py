@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -13,6 +14,7 @@ from statistics import fmean
 import pytest
 
 from benchmarks.availability.failover.turnover import until_at_rest
+from cluster_core.coordinator.derived.search.indexes import LOOK_EVERY_S
 from kotoba_client import Client, Request
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.seeds import reported_seed
@@ -117,10 +119,16 @@ def test_shares_fall_and_answers_stay_right_while_a_cluster_doubles(tmp_path):
         servers = list(map(connect, cluster.urls))
         load = Load(servers[0], reported_seed())
         for db in servers:
+            db.cypher("CALL db.awaitIndexes()")  # or else a peer may answer a search
             load.check(db)
-            db.cypher("CALL db.awaitIndexes()")  # a search may have been answered by a peer
-        eventually(lambda: all(all(shares(db)) for db in servers), WITHIN_S, "all is built")
-        whole = list(map(min, zip(*map(shares, servers), strict=True)))
+
+        def whole_shares():
+            """The size of search indexes is reported periodically, so it may be that of a build."""
+            earlier = shares(servers[0])
+            time.sleep(2 * LOOK_EVERY_S)
+            return all(earlier) and all(shares(db) == earlier for db in servers) and earlier
+
+        whole = eventually(whole_shares, WITHIN_S, "all servers report the whole graph")
         assert whole[0] > BUDGET_BYTES
 
         def have_halved():
