@@ -116,8 +116,10 @@ class RestoreApi(FacadeBase):
         database = await self.node.databases.named(self._name, self._deadline(None))
         status = await database.restores.status(self._deadline(None))
         has_cache = database.config.storage.column_cache_bytes_max > 0
-        if status.initial and status.state == "done" and has_cache:
-            progress = await database.statements.columns.warm_up()
+        if status.state == "done" and has_cache:
+            columns = database.statements.columns
+            # Only an import waits for the build. That of a restore keeps yielding to clients.
+            progress = await columns.warm_up() if status.initial else columns.first_build_progress()
             status.cache_percent = None if progress is None else min(round(100 * progress, 1), 99.0)
         return status
 

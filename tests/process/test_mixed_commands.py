@@ -3,11 +3,13 @@
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx
 import pytest
 
+from cluster_core.coordinator.derived.version_source import LARGE_GRAPH_VERSIONS
 from cluster_core.jobs.archive.record_pages import decode_record_page
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
@@ -47,6 +49,19 @@ version_source.VersionSource._serve = serve_and_log
 runpy.run_module("kotoba_server", run_name="__main__")
 """
 """A server whose pages of versions are all overdue. It logs those for node1."""
+HELD_BUILDS = """
+import asyncio, os, runpy
+from cluster_core.columns.lifecycle.builder import Builder
+
+async def finish_later(builder, finish=Builder.finish):
+    while os.path.exists({hold!r}):
+        await asyncio.sleep(0.05)
+    return await finish(builder)
+
+Builder.finish = finish_later
+runpy.run_module("kotoba_server", run_name="__main__")
+"""
+"""A server whose builds of the column cache cannot end while the file ``hold`` exists."""
 
 
 def kotoba(source, cluster, *arguments, check=True):
@@ -144,4 +159,41 @@ def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release,
         rows_of("MATCH (a:A {n: 0}) SET a.n = 1")  # also in the partition that node1 lacks
         eventually(lambda: has_read("changes", 500), PATIENCE_S)
         assert has_read("changes", 500)
+        assert_clean_logs(cluster)
+
+
+def test_a_restore_still_ends_before_the_build_of_its_cache(previous_release, tmp_path):
+    (backups := tmp_path / "backups").mkdir()
+    options = {"partition_count": 2, "backup_targets": str(backups)}
+    cluster, hold = LocalCluster(1, folder=tmp_path / "cluster", options=options), tmp_path / "hold"
+    command = cluster.nodes["node1"].command
+    arguments = command[command.index("kotoba_server") + 1 :]
+    command[:] = sys.executable, "-c", HELD_BUILDS.format(hold=str(hold)), *arguments
+
+    def percent():
+        url = f"{cluster.urls[0]}/v1/databases/new/restore"
+        return httpx.get(url, timeout=PATIENCE_S, trust_env=False).json()["cache_percent"]
+
+    with cluster, ThreadPoolExecutor() as threads:
+        cluster.wait_settled(PATIENCE_S)
+        (cluster.folder / "a.csv").write_text("n:int\n" + "0\n" * (LARGE_GRAPH_VERSIONS * 5 // 4))
+        kotoba(ROOT, cluster, "import", "--bulk", "--nodes=A=a.csv")
+        kotoba(ROOT, cluster, "backup", backups)
+        hold.touch()
+        try:
+            restore = "restore", backups, "--from=neo4j"
+            _, expected, _ = kotoba(previous_release, cluster, "--database=old", *restore)
+            _, output, advice = kotoba(ROOT, cluster, "--database=new", *restore)
+            assert output == expected
+            assert "--database new restore --watch shows the time left" in advice
+            watch = cluster, "--database=new", "restore", "--watch"
+            watching = threads.submit(kotoba, ROOT, *watch)
+            _, opened, _ = kotoba(previous_release, *watch)
+            kotoba(ROOT, *watch, "--json")
+            eventually(percent, PATIENCE_S)
+            assert not watching.done()
+        finally:
+            hold.unlink()
+        assert watching.result()[1] == opened
+        assert percent() is None
         assert_clean_logs(cluster)

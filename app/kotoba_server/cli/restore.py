@@ -58,7 +58,10 @@ def restore(
         ),
     ] = None,
     watch: Annotated[
-        bool, typer.Option("--watch", help="Watch the current restore until it ends.")
+        bool,
+        typer.Option(
+            "--watch", help="Watch the current restore, or after its end the column cache's build."
+        ),
     ] = False,
     insist: Annotated[
         bool, typer.Option("--force", help="Continue past the obstacle that it reported.")

@@ -730,8 +730,8 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     estimated_bytes: int | None = None
     """The approximate disk space of one replica of the restored data, or 0 if unknown."""
     cache_percent: float | None = None
-    """After a bulk load: the progress of this server's first build of the column cache. None if
-    none is due, or once it has ended."""
+    """After a bulk load, restore or clone: the progress of this server's first build of the column
+    cache. None if none is due, or once it has ended."""
     partly_done: float | None = None
     """While checking: the finished fractions of the partitions that ``done`` does not count yet,
     added up. Several are checked at a time, and a large one takes minutes."""

@@ -5422,7 +5422,7 @@ export interface components {
             estimated_bytes?: number | null;
             /**
              * Cache Percent
-             * @description After a bulk load: the progress of this server's first build of the column cache. Null if none is due, or once it has ended.
+             * @description After a bulk load, restore or clone: the progress of this server's first build of the column cache. Null if none is due, or once it has ended.
              */
             cache_percent?: number | null;
             /**

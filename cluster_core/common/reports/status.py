@@ -497,8 +497,8 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     estimated_bytes: int = 0
     """The approximate disk space of one replica of the restored data, or 0 if unknown."""
     cache_percent: float | None = None
-    """After a bulk load: the progress of this server's first build of the column cache. Null if
-    none is due, or once it has ended.
+    """After a bulk load, restore or clone: the progress of this server's first build of the column
+    cache. Null if none is due, or once it has ended.
     """
     partly_done: float = 0
     """While checking: the finished fractions of the partitions that `done` does not count yet,

@@ -599,13 +599,19 @@ class ColumnCache:
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
-    async def warm_up(self) -> float | None:
-        """Start this epoch's first build of a large graph, and return its progress from 0 to 1.
+    def first_build_progress(self) -> float | None:
+        """Return the progress of this epoch's first build of a large graph, from 0 to 1.
 
         Returns None if no such build is due, or once it has ended, even by a failure.
         """
         is_due = self._attempted_epoch != self._epoch() and self._valid() is None
         if not (is_due and self.is_enabled and self._source.has_large_graph()):
+            return None
+        return self._builds.progress
+
+    async def warm_up(self) -> float | None:
+        """Like :meth:`first_build_progress`, but start the build, with a reader's share of time."""
+        if self.first_build_progress() is None:
             return None
         self._note_read()
         if self._building is None:

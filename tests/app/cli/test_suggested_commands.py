@@ -1,5 +1,7 @@
 """Tests that advice and warnings concern the cluster, user and database of the command."""
 
+from unittest.mock import AsyncMock
+
 import msgspec
 import pytest
 
@@ -10,6 +12,7 @@ from cluster_core.jobs.ingest.job import IngestJob
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.commands import restore
+from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import use_credentials
 from kotoba_server.connection.database import use_database
 
@@ -68,6 +71,23 @@ def test_a_restore_that_leaves_data_open_warns_and_succeeds(
     status = IngestJob(1, state="done", is_unprotected=is_unprotected).status()
     respx_mock.route().respond(json=msgspec.to_builtins(status))
     assert ("--with-keys" in kotoba("restore /backups --json").err) == is_unprotected
+
+
+@pytest.mark.parametrize("line", ["restore", "restore /backups"])
+def test_a_restore_names_the_command_that_watches_its_cache(kotoba, respx_mock, monkeypatch, line):
+    monkeypatch.setattr(restore, "_watched", lambda _, status: status)
+    status = msgspec.to_builtins(IngestJob(1, cluster="c1", state="done").status())
+    respx_mock.route().respond(json=status | {"cache_percent": 40.5})
+    assert f"40 % built; {SAME} --database shop restore --watch" in kotoba(line).err
+
+
+@pytest.mark.parametrize("end", [None, KeyboardInterrupt, CommandFailed("no answer")])
+def test_a_watch_of_the_cache_succeeds_however_it_ends(kotoba, respx_mock, monkeypatch, end):
+    monkeypatch.setattr(restore, "_watch_cache", watch := AsyncMock(side_effect=end))
+    status = msgspec.to_builtins(IngestJob(1, state="done").status())
+    respx_mock.route().respond(json=status | {"cache_percent": 0.0})
+    output = kotoba("restore --watch")
+    assert (output.out.split()[0], output.err, watch.await_count) == ("opened", "", 1)
 
 
 def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(kotoba, respx_mock):

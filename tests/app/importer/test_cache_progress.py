@@ -48,3 +48,16 @@ async def test_the_wait_ends_quietly_without_a_report(response, capsys):
 
 async def test_a_build_that_never_begins_is_not_awaited():
     assert await polls(*[status(0)] * 99) == 1 + START_POLLS_MAX
+
+
+async def test_the_time_left_ignores_what_was_built_before_the_watch(monkeypatch, capsys):
+    monkeypatch.setattr(progress, "time", clock := Mock(monotonic=lambda: 0.0))
+    percents = iter([50, 60, None])
+
+    async def every_minute(*_, **__):
+        now = clock.monotonic() + 60
+        clock.monotonic = lambda: now
+        return status(next(percents))
+
+    await watch_cache_build(Mock(request=every_minute), progress.Meter(None))
+    assert capsys.readouterr().err.splitlines()[-1] == "column cache: 60 %, 4:00 left"

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
+from contextlib import suppress
 from typing import Any, Final, Literal, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
@@ -18,6 +20,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.connection.single_request import request
+from kotoba_server.importer.loading.cache_progress import watch_cache_build
 from kotoba_server.importer.loading.disk_space import warning_for_store
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
@@ -63,8 +66,17 @@ def follow(url: str, status: Status, *, as_json: bool) -> None:
 
 
 def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool) -> None:
-    """Watch, force or abandon the current restore, and wait for its end."""
+    """Watch, force or abandon the current restore, and wait for its end.
+
+    Scripts take that end as the moment when the database serves. So only a watch that begins after
+    it waits for the column cache.
+    """
     status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
+    if how == "watch" and status.get("cache_percent") is not None and not as_json:
+        _print(status | {"cache_percent": None}, as_json=False)
+        with suppress(CommandFailed, KeyboardInterrupt):  # the restore has succeeded
+            asyncio.run(_watch_cache(url))
+        return
     if how == "insist":
         if status["state"] not in get_args(Obstacle):
             raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
@@ -111,6 +123,12 @@ def _watched(url: str, status: Status) -> Status:
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 
+async def _watch_cache(url: str) -> None:
+    with metered() as meter:
+        async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
+            await watch_cache_build(api, meter)
+
+
 def _awaits_import(status: Status) -> bool:
     """True if a bulk load takes rows. Only its name tells a standby's initial copy from one."""
     is_bulk_load = bool(status["initial"]) and not status["initial"].startswith("a copy of ")
@@ -135,6 +153,12 @@ def _print(status: Status, *, as_json: bool) -> None:
         if command := note["command"]:
             addressed = cluster_program() + command.removeprefix("kotoba")
             console().print(f"  {addressed}", markup=False, soft_wrap=True)
+    if (percent := status.get("cache_percent")) is not None:
+        print(
+            f"large scans wait for the column cache, which is {int(percent)} % built; "
+            f"{program()} restore --watch shows the time left",
+            file=sys.stderr,
+        )
 
 
 def _status_line(status: Status) -> str:

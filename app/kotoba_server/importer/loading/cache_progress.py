@@ -1,6 +1,6 @@
-"""Progress polling for the first build of the column cache, the last phase of a bulk load.
+"""Progress polling for the first build of the column cache, after a bulk load or a restore.
 
-The data is complete by then, so nothing that happens here fails the import.
+The data is complete by then, so nothing that happens here fails the command.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ async def watch_cache_build(api: Api, meter: Meter) -> None:
         return
     meter.note("the data is loaded and the database is open; building the column cache")
     meter.begin("column cache", 100.0, unit="%")
+    meter.advance(percent, int(percent), free=True)
     pause_s, polls_left = POLL_S, START_POLLS_MAX
     while percent is not None and polls_left:
         meter.advance(percent, max(int(percent) - meter.rows, 0))
