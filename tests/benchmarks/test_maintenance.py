@@ -5,6 +5,7 @@ import pytest
 from benchmarks.availability import hub_deletion
 from benchmarks.operations import online_maintenance
 from benchmarks.operations.maintenance_cost import main as maintenance_cost
+from benchmarks.operations.maintenance_cost import progress
 from benchmarks.operations.maintenance_cost.steps import STEPS
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
@@ -30,7 +31,8 @@ def test_no_request_fails_beside_any_operation(tmp_path):
     )
 
 
-def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path):
+def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(progress, "EVERY_S", 0.05)
     first = maintenance_cost.measure(tmp_path, 0.002, [*STEPS][2:]).costs
     journal = maintenance_cost.measure(tmp_path, 0.002)
     assert [*journal.costs.items()][:2] == [*first.items()]
@@ -38,3 +40,4 @@ def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path):
     # The restart must not lose the CPU time of the server that it stops.
     costs = journal.costs.values()
     assert [cost for cost in costs if min(cost.cpu_s, cost.server_mib, cost.disk_mib) <= 0] == []
+    assert "replicas to move" in capsys.readouterr().err

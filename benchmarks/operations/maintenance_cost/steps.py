@@ -14,6 +14,7 @@ import pyarrow.parquet
 
 from benchmarks.harness.cypher.kotoba import Kotoba
 from benchmarks.operations.maintenance_cost.graph import Array, Graph
+from benchmarks.operations.maintenance_cost.progress import index_builds, replica_moves, showing
 from kotoba_client import Client
 
 __all__ = ["STEPS", "Run"]
@@ -150,6 +151,7 @@ class Run:
     def restore(self) -> int:
         self._long("DROP DATABASE copy IF EXISTS WAIT")
         self.server.command("--database", "copy", "restore", str(self._backups), "--from", "neo4j")
+        self.server.command("--database", "copy", "restore", "--watch")
         _expect(self._rows(_COUNTS, "copy", _LONG_S), [self._counts()])
         self.keys("copy")
         self.hops("copy")
@@ -157,11 +159,13 @@ class Run:
 
     def grow(self) -> int:
         self._long("DROP DATABASE copy IF EXISTS WAIT")
-        self.server.add_servers(2)
+        with showing(self.server.cluster.urls[0], replica_moves):
+            self.server.add_servers(2)
         return 2 * self._size()
 
     def replace(self) -> int:
-        self.server.replace_server("node2")
+        with showing(self.server.cluster.urls[0], replica_moves):
+            self.server.replace_server("node2")
         self.keys()
         return self._size()
 
@@ -187,7 +191,8 @@ class Run:
             return [*client.cypher(text).rows]
 
     def _long(self, text: str) -> list[Any]:
-        return self._rows(text, timeout_s=_LONG_S)
+        with showing(self.server.cluster.urls[0], index_builds):
+            return self._rows(text, timeout_s=_LONG_S)
 
 
 def _count_and_sum(path: Path, key: str) -> list[int]:
