@@ -117,9 +117,8 @@ class RestoreApi(FacadeBase):
         status = await database.restores.status(self._deadline(None))
         has_cache = database.config.storage.column_cache_bytes_max > 0
         if status.state == "done" and has_cache:
-            columns = database.statements.columns
             # Only an import waits for the build. That of a restore keeps yielding to clients.
-            progress = await columns.warm_up() if status.initial else columns.first_build_progress()
+            progress = await database.statements.columns.warm_up(is_awaited=bool(status.initial))
             status.cache_percent = None if progress is None else min(round(100 * progress, 1), 99.0)
         return status
 

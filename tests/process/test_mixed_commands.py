@@ -3,7 +3,7 @@
 import re
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import httpx
@@ -165,13 +165,14 @@ def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release,
 def test_a_restore_still_ends_before_the_build_of_its_cache(previous_release, tmp_path):
     (backups := tmp_path / "backups").mkdir()
     options = {"partition_count": 2, "backup_targets": str(backups)}
-    cluster, hold = LocalCluster(1, folder=tmp_path / "cluster", options=options), tmp_path / "hold"
-    command = cluster.nodes["node1"].command
-    arguments = command[command.index("kotoba_server") + 1 :]
-    command[:] = sys.executable, "-c", HELD_BUILDS.format(hold=str(hold)), *arguments
+    cluster = LocalCluster(3, folder=tmp_path / "cluster", options=options)
+    holds = [tmp_path / name for name in cluster.nodes]
+    for hold, node in zip(holds, cluster.nodes.values(), strict=True):
+        arguments = node.command[node.command.index("kotoba_server") + 1 :]
+        node.command = [sys.executable, "-c", HELD_BUILDS.format(hold=str(hold)), *arguments]
 
-    def percent():
-        url = f"{cluster.urls[0]}/v1/databases/new/restore"
+    def percent(server):
+        url = f"{cluster.urls[server]}/v1/databases/new/restore"
         return httpx.get(url, timeout=PATIENCE_S, trust_env=False).json()["cache_percent"]
 
     with cluster, ThreadPoolExecutor() as threads:
@@ -179,21 +180,25 @@ def test_a_restore_still_ends_before_the_build_of_its_cache(previous_release, tm
         (cluster.folder / "a.csv").write_text("n:int\n" + "0\n" * (LARGE_GRAPH_VERSIONS * 5 // 4))
         kotoba(ROOT, cluster, "import", "--bulk", "--nodes=A=a.csv")
         kotoba(ROOT, cluster, "backup", backups)
-        hold.touch()
+        for hold in holds:
+            hold.touch()
         try:
             restore = "restore", backups, "--from=neo4j"
             _, expected, _ = kotoba(previous_release, cluster, "--database=old", *restore)
-            _, output, advice = kotoba(ROOT, cluster, "--database=new", *restore)
-            assert output == expected
-            assert "--database new restore --watch shows the time left" in advice
-            watch = cluster, "--database=new", "restore", "--watch"
-            watching = threads.submit(kotoba, ROOT, *watch)
-            _, opened, _ = kotoba(previous_release, *watch)
-            kotoba(ROOT, *watch, "--json")
-            eventually(percent, PATIENCE_S)
-            assert not watching.done()
+            assert kotoba(ROOT, cluster, "--database=new", *restore)[1] == expected
+            eventually(lambda: all(map(percent, range(3))), PATIENCE_S)
+            status = cluster, "--database=new", "restore"
+            _, opened, advice = kotoba(ROOT, *status, "--watch")
+            assert "--database new restore --watch-cache shows the time left" in advice
+            for hold in holds[1:]:
+                hold.unlink()
+            eventually(lambda: percent(1) is percent(2) is None, PATIENCE_S)
+            watching = threads.submit(kotoba, ROOT, *status, "--watch-cache")
+            assert kotoba(previous_release, *status, "--watch")[1] == opened
+            assert not wait([watching], timeout=3).done  # only the addressed server counts
         finally:
-            hold.unlink()
+            for hold in holds:
+                hold.unlink(missing_ok=True)
         assert watching.result()[1] == opened
-        assert percent() is None
+        assert percent(0) is None
         assert_clean_logs(cluster)

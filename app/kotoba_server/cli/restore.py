@@ -58,10 +58,11 @@ def restore(
         ),
     ] = None,
     watch: Annotated[
+        bool, typer.Option("--watch", help="Watch the current restore until it ends.")
+    ] = False,
+    watch_cache: Annotated[
         bool,
-        typer.Option(
-            "--watch", help="Watch the current restore, or after its end the column cache's build."
-        ),
+        typer.Option("--watch-cache", help="Watch it, and then this server's column cache build."),
     ] = False,
     insist: Annotated[
         bool, typer.Option("--force", help="Continue past the obstacle that it reported.")
@@ -88,8 +89,9 @@ def restore(
     from kotoba_server.cli.commands.restore import begin, go_on, show
     from kotoba_server.connection.database import database
 
-    ways: dict[Literal["watch", "insist", "give_up"], bool] = {
-        "watch": watch,
+    ways: dict[Literal["watch", "watch_cache", "insist", "give_up"], bool] = {
+        "watch": watch and not watch_cache,
+        "watch_cache": watch_cache,
         "insist": insist,
         "give_up": give_up,
     }

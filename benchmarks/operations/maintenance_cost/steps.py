@@ -151,7 +151,7 @@ class Run:
     def restore(self) -> int:
         self._long("DROP DATABASE copy IF EXISTS WAIT")
         self.server.command("--database", "copy", "restore", str(self._backups), "--from", "neo4j")
-        self.server.command("--database", "copy", "restore", "--watch")
+        self.server.command("--database", "copy", "restore", "--watch-cache")
         _expect(self._rows(_COUNTS, "copy", _LONG_S), [self._counts()])
         self.keys("copy")
         self.hops("copy")

@@ -158,7 +158,9 @@ class ColumnCache:
         self._building: asyncio.Task[None] | None = None
         self._build_waiters = 0
         self._attempted_epoch: int | None = None
-        """The epoch of the last build that ended, unless it found the store unreadable."""
+        """The epoch of the last build that ended, unless it found the store unreadable, or the one
+        in which :meth:`warm_up` found a small graph.
+        """
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
         self._built_s = 0.0
@@ -599,21 +601,20 @@ class ColumnCache:
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
-    def first_build_progress(self) -> float | None:
-        """Return the progress of this epoch's first build of a large graph, from 0 to 1.
+    async def warm_up(self, *, is_awaited: bool) -> float | None:
+        """Start this epoch's first build of a large graph, and return its progress from 0 to 1.
 
-        Returns None if no such build is due, or once it has ended, even by a failure.
+        Returns None if no such build is due, or once it has ended, even by a failure. Only an
+        awaited build gets a reader's share of the time.
         """
-        is_due = self._attempted_epoch != self._epoch() and self._valid() is None
-        if not (is_due and self.is_enabled and self._source.has_large_graph()):
+        epoch = self._epoch()
+        if self._attempted_epoch == epoch or self._valid() is not None or not self.is_enabled:
             return None
-        return self._builds.progress
-
-    async def warm_up(self) -> float | None:
-        """Like :meth:`first_build_progress`, but start the build, with a reader's share of time."""
-        if self.first_build_progress() is None:
+        if not self._source.has_large_graph():
+            self._attempted_epoch = epoch  # that test reads thousands of keys
             return None
-        self._note_read()
+        if is_awaited:
+            self._note_read()
         if self._building is None:
             with suppress(KotobaError):
                 point = await self._now()

@@ -195,3 +195,12 @@ def test_a_bulk_load_of_a_large_graph_ends_after_the_first_build_of_the_cache(
         metrics = httpx.get(f"{url}/metrics").text
         (count,) = re.findall(r"^kotoba_column_cache_builds_total\S* (\S+)", metrics, re.MULTILINE)
         assert float(count) in builds
+
+
+@pytest.mark.slow
+def test_a_clone_that_grows_large_reports_no_build_of_the_cache(url: str, tmp_path: Path) -> None:
+    people = tmp_path / "people.csv"
+    people.write_text("n:int\n" + "0\n" * (LARGE_GRAPH_VERSIONS * 5 // 4))
+    assert kotoba(url, "databases", "clone", "neo4j", "copy") == 0
+    assert kotoba(url, "--database", "copy", "import", f"--nodes=P={people}") == 0
+    assert httpx.get(f"{url}/v1/databases/copy/restore").json()["cache_percent"] is None

@@ -73,21 +73,24 @@ def test_a_restore_that_leaves_data_open_warns_and_succeeds(
     assert ("--with-keys" in kotoba("restore /backups --json").err) == is_unprotected
 
 
-@pytest.mark.parametrize("line", ["restore", "restore /backups"])
+@pytest.mark.parametrize("line", ["restore", "restore /backups", "restore --watch"])
 def test_a_restore_names_the_command_that_watches_its_cache(kotoba, respx_mock, monkeypatch, line):
     monkeypatch.setattr(restore, "_watched", lambda _, status: status)
     status = msgspec.to_builtins(IngestJob(1, cluster="c1", state="done").status())
     respx_mock.route().respond(json=status | {"cache_percent": 40.5})
-    assert f"40 % built; {SAME} --database shop restore --watch" in kotoba(line).err
+    assert f"40 % built; {SAME} --database shop restore --watch-cache" in kotoba(line).err
 
 
-@pytest.mark.parametrize("end", [None, KeyboardInterrupt, CommandFailed("no answer")])
-def test_a_watch_of_the_cache_succeeds_however_it_ends(kotoba, respx_mock, monkeypatch, end):
-    monkeypatch.setattr(restore, "_watch_cache", watch := AsyncMock(side_effect=end))
+@pytest.mark.parametrize(
+    ("end", "code"), [(True, 0), (False, 1), (KeyboardInterrupt, 130), (CommandFailed("gone"), 1)]
+)
+def test_a_watch_of_the_cache_succeeds_only_at_its_end(kotoba, respx_mock, monkeypatch, end, code):
+    monkeypatch.setattr(restore, "_watched", lambda _, status: status)
+    monkeypatch.setattr(restore, "show_cache_build", AsyncMock(side_effect=[end]))
     status = msgspec.to_builtins(IngestJob(1, state="done").status())
     respx_mock.route().respond(json=status | {"cache_percent": 0.0})
-    output = kotoba("restore --watch")
-    assert (output.out.split()[0], output.err, watch.await_count) == ("opened", "", 1)
+    output = kotoba("restore --watch-cache", code)
+    assert output.out.startswith("opened") == ("no build" in output.err) == (code == 0)
 
 
 def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(kotoba, respx_mock):

@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from contextlib import suppress
-from typing import Any, Final, Literal, get_args
+from typing import Any, Final, Literal, cast, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from cluster_core.common.reports.status import Obstacle
@@ -20,7 +19,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.connection.single_request import request
-from kotoba_server.importer.loading.cache_progress import watch_cache_build
+from kotoba_server.importer.loading.cache_progress import show_cache_build
 from kotoba_server.importer.loading.disk_space import warning_for_store
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
@@ -65,23 +64,22 @@ def follow(url: str, status: Status, *, as_json: bool) -> None:
     _end(_watched(url, status), as_json=as_json)
 
 
-def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool) -> None:
+def go_on(
+    url: str, how: Literal["watch", "watch_cache", "insist", "give_up"], *, as_json: bool
+) -> None:
     """Watch, force or abandon the current restore, and wait for its end.
 
-    Scripts take that end as the moment when the database serves. So only a watch that begins after
-    it waits for the column cache.
+    Scripts start their applications then, so only ``watch_cache`` also waits for the column cache.
     """
     status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
-    if how == "watch" and status.get("cache_percent") is not None and not as_json:
-        _print(status | {"cache_percent": None}, as_json=False)
-        with suppress(CommandFailed, KeyboardInterrupt):  # the restore has succeeded
-            asyncio.run(_watch_cache(url))
-        return
     if how == "insist":
         if status["state"] not in get_args(Obstacle):
             raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
         status = request(url, "POST", f"{PATH}/insist", body={"state": status["state"]})
     status = _watched(url, status)
+    if how == "watch_cache" and status["state"] == "done" and status["nodes"] is not None:
+        _watch_cache(url)
+        status |= {"cache_percent": None}
     if how == "give_up":
         _print(status, as_json=as_json)
     else:
@@ -123,10 +121,23 @@ def _watched(url: str, status: Status) -> Status:
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 
-async def _watch_cache(url: str) -> None:
-    with metered() as meter:
-        async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
-            await watch_cache_build(api, meter)
+def _watch_cache(url: str) -> None:
+    """Ask only the server at ``url``, since each has a cache of its own."""
+
+    async def percent() -> float | None:
+        status = await asyncio.to_thread(request, url, "GET", PATH)
+        return cast("float | None", status.get("cache_percent"))
+
+    try:
+        with metered() as meter:
+            if not asyncio.run(show_cache_build(percent, meter)):
+                raise CommandFailed(
+                    f"the column cache's build has not begun; see {cluster_program()} issues"
+                )
+            meter.note("no build of the column cache is pending on this server")
+    except KeyboardInterrupt:
+        why = "interrupted; the database is open, and the column cache's build goes on"
+        raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 
 def _awaits_import(status: Status) -> bool:
@@ -156,7 +167,7 @@ def _print(status: Status, *, as_json: bool) -> None:
     if (percent := status.get("cache_percent")) is not None:
         print(
             f"large scans wait for the column cache, which is {int(percent)} % built; "
-            f"{program()} restore --watch shows the time left",
+            f"{program()} restore --watch-cache shows the time left",
             file=sys.stderr,
         )
 

@@ -1,11 +1,10 @@
-"""Progress polling for the first build of the column cache, after a bulk load or a restore.
-
-The data is complete by then, so nothing that happens here fails the command.
-"""
+"""Progress polling for the first build of the column cache, after a bulk load or a restore."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from kotoba_server.command_errors import CommandFailed
@@ -13,7 +12,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.importer.loading.restore_progress import PATH
 from kotoba_server.importer.progress import Meter
 
-__all__ = ["watch_cache_build"]
+__all__ = ["show_cache_build", "watch_cache_build"]
 
 POLL_S: Final = 0.1
 POLL_S_MAX: Final = 2.0
@@ -23,9 +22,14 @@ _PATIENCE_S: Final = 10.0
 
 
 async def watch_cache_build(api: Api, meter: Meter) -> None:
-    """Show the build until it ends. Return at once if the server reports none."""
-    if (percent := await _percent(api)) is None:
-        return
+    """End a bulk load. Its data is complete, so nothing that happens here fails the import."""
+    await show_cache_build(partial(_percent, api), meter)
+
+
+async def show_cache_build(poll: Callable[[], Awaitable[float | None]], meter: Meter) -> bool:
+    """Show what ``poll`` returns until that is None. Return False if the build never begins."""
+    if (percent := await poll()) is None:
+        return True
     meter.note("the data is loaded and the database is open; building the column cache")
     meter.begin("column cache", 100.0, unit="%")
     meter.advance(percent, int(percent), free=True)
@@ -34,7 +38,8 @@ async def watch_cache_build(api: Api, meter: Meter) -> None:
         meter.advance(percent, max(int(percent) - meter.rows, 0))
         polls_left -= not percent
         await asyncio.sleep(pause_s)
-        pause_s, percent = min(1.2 * pause_s, POLL_S_MAX), await _percent(api)
+        pause_s, percent = min(1.2 * pause_s, POLL_S_MAX), await poll()
+    return percent is None
 
 
 async def _percent(api: Api) -> float | None:
