@@ -31,7 +31,7 @@ def test_no_request_fails_beside_any_operation(tmp_path):
     )
 
 
-def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path, monkeypatch, capsys):
+def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path, monkeypatch, capfd):
     monkeypatch.setattr(progress, "EVERY_S", 0.05)
     first = maintenance_cost.measure(tmp_path, 0.002, [*STEPS][2:]).costs
     journal = maintenance_cost.measure(tmp_path, 0.002)
@@ -40,4 +40,4 @@ def test_every_operation_has_a_cost_and_a_resumed_run_repeats_none(tmp_path, mon
     # The restart must not lose the CPU time of the server that it stops.
     costs = journal.costs.values()
     assert [cost for cost in costs if min(cost.cpu_s, cost.server_mib, cost.disk_mib) <= 0] == []
-    assert "replicas to move" in capsys.readouterr().err
+    assert "replicas to move" in capfd.readouterr().err
