@@ -111,7 +111,7 @@ def restore(
     if compatibility_level is not None:
         options["compatibility_level"] = compatibility_level
     if len(chosen) + (target is not None) > 1:
-        raise Misused("give only one of TARGET, --watch, --force and --give-up")
+        raise Misused("give only one of TARGET, --watch, --watch-cache, --force and --give-up")
     if target is not None:
         begin(context.obj, target, options, as_json=as_json)
     elif any(options.values()):
