@@ -20,9 +20,9 @@ __all__ = [
     "start_from",
 ]
 
-PREVIOUS: Final = "451635f"
-PREVIOUS_REPORTS: Final = "0.7.0"
-PREVIOUS_CLUSTER_VERSION: Final = 12
+PREVIOUS: Final = "56c57f4"
+PREVIOUS_REPORTS: Final = "0.8.0"
+PREVIOUS_CLUSTER_VERSION: Final = 13
 
 
 class CommitMissing(RuntimeError):

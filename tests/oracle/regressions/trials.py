@@ -34,7 +34,12 @@ from tests.previous_release import PREVIOUS, PREVIOUS_REPORTS
 
 __all__ = ["RELEASES", "ask_neo4j", "examine"]
 
-RELEASES: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.6.0": "87a07ad", "0.5.0": "eb5939c"}
+RELEASES: Final = {
+    PREVIOUS_REPORTS: PREVIOUS,
+    "0.7.0": "451635f",
+    "0.6.0": "87a07ad",
+    "0.5.0": "eb5939c",
+}
 """The commit of each, newest first. A subject of None is the working tree."""
 _WITHOUT_PLUGINS: Final = {"0.6.0", "0.5.0"}
 _GRAPHS: Final = 3
