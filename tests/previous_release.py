@@ -12,17 +12,23 @@ from typing import Final
 from tests.documents import ROOT
 
 __all__ = [
+    "CLUSTER_VERSIONS",
+    "COMMITS",
     "PREVIOUS",
     "PREVIOUS_CLUSTER_VERSION",
     "PREVIOUS_REPORTS",
     "CommitMissing",
     "extract",
+    "python_path",
     "start_from",
 ]
 
 PREVIOUS: Final = "56c57f4"
 PREVIOUS_REPORTS: Final = "0.8.0"
 PREVIOUS_CLUSTER_VERSION: Final = 13
+COMMITS: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.7.0": "451635f"}
+"""The releases that tests mix with this tree. An upgrade from 0.7.0 raises the cluster version."""
+CLUSTER_VERSIONS: Final = {PREVIOUS_REPORTS: PREVIOUS_CLUSTER_VERSION, "0.7.0": 12}
 
 
 class CommitMissing(RuntimeError):
@@ -42,9 +48,14 @@ def extract(commit, folder, paths=("app", "cluster_core", "clients/python/kotoba
     return folder
 
 
+def python_path(source):
+    """Return the argument of ``env`` that makes a program import from a source tree."""
+    return f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
+
+
 def start_from(source, cluster):
     """Make all servers run an extracted source. Return their commands for it and for this tree."""
-    path = f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
+    path = python_path(source)
     current = {name: node.command for name, node in cluster.nodes.items()}
     previous = {name: ["env", path, *command] for name, command in current.items()}
     for name, node in cluster.nodes.items():

@@ -1,4 +1,4 @@
-"""Tests clusters that mix this release with the previous one, under load and faults."""
+"""Tests clusters that mix this release with an earlier one, under load and faults."""
 
 import asyncio
 import random
@@ -14,13 +14,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster_core.common.release import VERSION
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
+from cluster_core.common.versioning.versions import SST_SNAPSHOTS
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.prerequisites import missing
 from tests.previous_release import (
-    PREVIOUS,
-    PREVIOUS_CLUSTER_VERSION,
+    CLUSTER_VERSIONS,
+    COMMITS,
     PREVIOUS_REPORTS,
     CommitMissing,
     extract,
@@ -41,13 +42,24 @@ OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_shar
 UNRETRIED_ROUNDS = 10
 
 
+@pytest.fixture(
+    params=[
+        pytest.param(number, marks=() if number == PREVIOUS_REPORTS else pytest.mark.full)
+        for number in COMMITS
+    ]
+)
+def release(request):
+    """The number of each earlier release. The gate has only the last one."""
+    return request.param
+
+
 @pytest.fixture
-def previous_release(tmp_path):
-    """The source of the previous release. It runs with the dependencies of this one."""
+def previous_release(release, tmp_path):
+    """The source of ``release``. It runs with the dependencies of this one."""
     try:
-        return extract(PREVIOUS, tmp_path / "previous")
+        return extract(COMMITS[release], tmp_path / "previous")
     except CommitMissing:
-        missing("git-history", PREVIOUS)
+        missing("git-history", COMMITS[release])
 
 
 def cluster_versions(cluster):
@@ -131,7 +143,7 @@ async def version_issues(http, url):
 
 
 @pytest.mark.timeout(900)
-async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release, tmp_path):
+async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous_release, tmp_path):
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
     previous, current = start_from(previous_release, cluster)
     recorder = Recorder(cluster.urls, reported_seed())
@@ -146,15 +158,15 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
 
         await until(has_progressed, "writes")
 
-    async def switch(name, release, stop):
+    async def switch(name, commands, stop):
         await asyncio.to_thread(stop, name)
-        cluster.nodes[name].command = release[name]
+        cluster.nodes[name].command = commands[name]
         cluster.start(name)
         await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
         await serve_some_load()
 
     async def both_releases_report_the_mix():
-        expected = f"{VERSION} at node1; {PREVIOUS_REPORTS} at node2 and node3"
+        expected = f"{VERSION} at node1; {release} at node2 and node3"
         reports = [await version_issues(http, url) for url in cluster.urls]
         return all(expected in "".join(summaries) for summaries in reports)
 
@@ -170,13 +182,13 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
                 load.create_task(edges.run(recorder))
                 await serve_some_load()
                 await switch("node1", current, cluster.stop)
-                assert await scraped_versions(http, cluster.urls) == {PREVIOUS_REPORTS, VERSION}
+                assert await scraped_versions(http, cluster.urls) == {release, VERSION}
                 await until(both_releases_report_the_mix, "the issue versions_differ")
                 await switch("node2", current, cluster.kill)
                 await switch("node1", previous, cluster.kill)
                 await switch("node3", current, cluster.stop)
                 held_back = await asyncio.to_thread(cluster_versions, cluster)
-                assert held_back == {PREVIOUS_CLUSTER_VERSION}
+                assert held_back == {CLUSTER_VERSIONS[release]}
                 await switch("node1", current, cluster.stop)
                 await asyncio.to_thread(until_the_version_rises, cluster)
                 await serve_some_load()
@@ -191,7 +203,7 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
             await asyncio.to_thread(cluster.stop, "node1")
             cluster.nodes["node1"].command = previous["node1"]
             cluster.start("node1")
-            if SPOKEN.newest == PREVIOUS_CLUSTER_VERSION:  # the format is still the same
+            if SPOKEN.newest == CLUSTER_VERSIONS[release]:  # the format is still the same
                 await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
                 await until(replicas_agree, "equal replicas after the rollback")
             else:
@@ -205,8 +217,8 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_mixed_releases_are_strictly_serializable_under_faults(previous_release, tmp_path):
-    """Each release is the majority in turn, and then the cluster version rises under load."""
+def test_mixed_releases_are_strictly_serializable_under_faults(release, previous_release, tmp_path):
+    """Each release is the majority in turn, and then the upgrade ends under load."""
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
     _, current = start_from(previous_release, cluster)
     addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}
@@ -245,7 +257,7 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
             for name in ("node1", "node2"):
                 upgrade(name)
                 survive_faults_of(name, "node3")
-            assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+            assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
             upgrade("node3")
             until_the_version_rises(cluster)
             survive_faults_of("node1")
@@ -413,7 +425,7 @@ async def assert_no_dangling_relationship(urls):
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
+def test_contended_writes_go_on_through_a_rolling_upgrade(release, previous_release, tmp_path):
     """Writers of both releases commit throughout an upgrade that turns on read committed.
 
     A serializable transaction that is open during the last restart keeps its snapshot, and commits.
@@ -435,7 +447,7 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
         eventually(have_committed, PATIENCE_S, f"commits of every client at {sorted(servers)}")
 
     def upgrade(name):
-        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+        assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
         cluster.stop(name)
         commit_at(addresses.keys() - {name})
         cluster.nodes[name].command = [*current[name], "--isolation=read-committed"]
@@ -484,8 +496,8 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_releases_exchange_replicas_while_either_end_is_killed(previous_release, tmp_path):
-    """Each release sends pairs to the other. At the new cluster version, SST files are sent."""
+def test_releases_exchange_replicas_while_either_end_is_killed(release, previous_release, tmp_path):
+    """Each release sends a snapshot to the other: pairs below ``SST_SNAPSHOTS``, else SST files."""
     slow = {"partition_count": 1, "snapshot_bytes_per_s": 1 << 20, "log_level": "debug"}
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS | slow)
     previous, current = start_from(previous_release, cluster)
@@ -494,9 +506,9 @@ def test_releases_exchange_replicas_while_either_end_is_killed(previous_release,
     def logged(name, text):
         return cluster.nodes[name].log.read_text().count(f"group 1: {text}")
 
-    def restart(name, release):
+    def restart(name, commands):
         cluster.kill(name)
-        cluster.nodes[name].command = release[name]
+        cluster.nodes[name].command = commands[name]
         cluster.start(name)
 
     def write_more_than_a_log_keeps():
@@ -539,14 +551,15 @@ def test_releases_exchange_replicas_while_either_end_is_killed(previous_release,
         cluster.wait_settled(PATIENCE_S)
         assert asyncio.run(local_texts()) == written
 
+    exchanges_files = CLUSTER_VERSIONS[release] >= SST_SNAPSHOTS
     with cluster:
         cluster.wait_ready(PATIENCE_S)
-        transfer(previous, current)
-        for name, release in (("node3", previous), ("node1", current), ("node2", current)):
-            restart(name, release)
+        transfer(previous, current, has_files=exchanges_files)
+        for name, commands in (("node3", previous), ("node1", current), ("node2", current)):
+            restart(name, commands)
         cluster.wait_ready(PATIENCE_S)
-        transfer(current, previous)
-        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+        transfer(current, previous, has_files=exchanges_files)
+        assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
         restart("node3", current)
         cluster.wait_ready(PATIENCE_S)
         until_the_version_rises(cluster)

@@ -1,4 +1,4 @@
-"""One table of what the four protocols do, for this tree and for the previous release."""
+"""One table of what the four protocols do, for this tree and for earlier releases."""
 
 import json
 from contextlib import suppress
@@ -10,7 +10,7 @@ import pytest
 from tests.app.protocols.sessions import PROTOCOLS, Refused, sessions_of
 from tests.app.query_log.logged_server import PASSWORD, new_user
 from tests.oracle.runs import bolt_url_of, kotoba_cluster
-from tests.previous_release import PREVIOUS
+from tests.previous_release import COMMITS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
@@ -136,7 +136,7 @@ def error(neo4j_code, problem="422 invalid_request", statuses=(400, 200)):
 
 
 ABSENT = object()
-"""The protocol, or its client, cannot express the request in the previous release."""
+"""The protocol, or its client, cannot express the request."""
 FORBIDDEN = error("Forbidden", "403 forbidden", (403, 200))
 NO_DATABASE = error("DatabaseNotFound", "404 not_found", (404, 404))
 ROUTES = ("BOLT RUN", "POST /db/neo4j/query/v2", "POST /db/neo4j/tx/commit", "POST /v1/cypher")
@@ -222,7 +222,7 @@ TABLE = {
     ),
     "impersonation": (
         transaction("SHOW CURRENT USER YIELD user", user="service", impersonated="bob"),
-        ([["bob"]], [["bob"]], [["service"]], ABSENT),
+        ([["bob"]], [["bob"]], [["service"]], [["bob"]]),
     ),
     "forbidden impersonation": (
         auto_commit("SHOW CURRENT USER YIELD user", impersonated="bob"),
@@ -232,7 +232,7 @@ TABLE = {
     "read mode": (auto_commit("CREATE ()", read_only=True), error("AccessMode", ABSENT)),
     "read-only transaction": (
         transaction("CREATE ()", read_only=True),
-        error("AccessMode", ABSENT),
+        error("AccessMode", "422 invalid_request"),
     ),
     "foreign bookmark": (auto_commit(ITEMS, bookmarks=["FB:a"]), error("InvalidBookmark", ABSENT)),
     "long timeout": (
@@ -261,15 +261,18 @@ TABLE = {
     ),
 }
 
+ABSENT_FROM_V1 = {"0.7.0": ("impersonation", "read-only transaction")}
+"""The rows whose options ``/v1`` lacks in a release."""
 
-@pytest.fixture(scope="module", params=[None, PREVIOUS], ids=["current", "previous"])
+
+@pytest.fixture(scope="module", params=["current", *COMMITS])
 def server(request, tmp_path_factory):
-    logs = tmp_path_factory.mktemp("query-log")
+    commit, logs = COMMITS.get(request.param), tmp_path_factory.mktemp("query-log")
     with (
-        kotoba_cluster(request.param, query_log_dir=logs, log_format="json") as cluster,
+        kotoba_cluster(commit, query_log_dir=logs, log_format="json") as cluster,
         httpx.Client(base_url=cluster.urls[0], trust_env=False, timeout=60) as http,
     ):
-        cluster.query_log = logs / "node1.jsonl"
+        cluster.release, cluster.query_log = request.param, logs / "node1.jsonl"
         for statement in SETUP:
             response = http.post(
                 "/v1/cypher", json={"statement": statement}, auth=("root", PASSWORD)
@@ -281,6 +284,8 @@ def server(request, tmp_path_factory):
 @pytest.mark.parametrize("row", TABLE)
 async def test_each_protocol_behaves_as_released(server, row):
     scenario, expected = TABLE[row]
+    if row in ABSENT_FROM_V1.get(server.release, ()):
+        expected = (*expected[:3], ABSENT)
     outcomes = []
     async with httpx.AsyncClient(base_url=server.urls[0], trust_env=False, timeout=60) as http:
         for protocol, outcome in zip(PROTOCOLS, expected, strict=True):

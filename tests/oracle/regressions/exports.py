@@ -19,7 +19,7 @@ from tests.app.cli.export_graphs import file_content, statements
 from tests.documents import ROOT
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.operations import differences
-from tests.previous_release import extract, start_from
+from tests.previous_release import COMMITS, extract, python_path, start_from
 from tests.waiting import eventually
 
 __all__ = ["examine"]
@@ -34,6 +34,14 @@ _EXPORTS: Final = (
 
 
 def examine(release: str, commit: str, seed: int) -> Findings:
+    """Also upgrade from 0.7.0, whose servers lack record pages, so that an export falls back."""
+    findings = Findings(1)
+    for earlier, its_commit in {release: commit, "0.7.0": COMMITS["0.7.0"]}.items():
+        findings.update(_examine_upgrade(earlier, its_commit, seed))
+    return findings
+
+
+def _examine_upgrade(release: str, commit: str, seed: int) -> Findings:
     findings = Findings(1)
     with closing(LocalCluster(3, options={"partition_count": 4})) as cluster:
         source, url = extract(commit, cluster.folder / "source"), cluster.urls[0]
@@ -72,7 +80,7 @@ def _serves_record_pages(url: str) -> bool:
 
 
 def _export(source: Path, url: str) -> dict[str, Any]:
-    path = f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
+    path = python_path(source)
     command = ["env", path, Path(sys.executable).with_name("kotoba"), f"--url={url}", "export"]
     with TemporaryDirectory() as folder:
         for arguments in _EXPORTS:

@@ -24,7 +24,7 @@ from tests.documents import ROOT
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.contexts import PLUGINS
 from tests.oracle.runs import bolt_url_of, kotoba_cluster
-from tests.previous_release import extract
+from tests.previous_release import extract, python_path
 from tests.waiting import eventually
 
 __all__ = ["differences", "examine"]
@@ -108,8 +108,7 @@ def _observe_embedding(commit: str | None) -> dict[str, Any]:
     program = Path(__file__).with_name("embedding_program.py")
     with TemporaryDirectory() as extracted, TemporaryDirectory() as folder:
         source = ROOT if commit is None else extract(commit, extracted)
-        path = f"PYTHONPATH={source}:{source}/app:{source}/clients/python"
-        command = ["env", path, sys.executable, "-P", program]
+        command = ["env", python_path(source), sys.executable, "-P", program]
         return json.loads(subprocess.check_output(command, cwd=folder, timeout=300))
 
 

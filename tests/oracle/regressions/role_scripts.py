@@ -1,7 +1,8 @@
 """Checks that an upgrade alone changes nobody's access.
 
-Random role scripts, in the vocabulary of 0.7.0, run on the last release and on the working tree.
-Each user must then have the same listings, see the same data, and be refused the same requests.
+Random role scripts run on the last release and on the working tree. Half of them are in the
+vocabulary of 0.7.0, and run on that release too. Each user must then have the same listings, see
+the same data, and be refused the same requests.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import httpx
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.operations import differences
 from tests.oracle.runs import kotoba_cluster
+from tests.previous_release import COMMITS
 
 __all__ = ["examine", "scripts"]
 
@@ -25,6 +27,22 @@ _ON_DATABASES: Final = ("ACCESS", "INDEX", "CONSTRAINT MANAGEMENT", "ALL")
 _ON_GRAPHS: Final = ("MATCH {*}", "WRITE", "ALL GRAPH PRIVILEGES")
 _ON_ELEMENTS: Final = ("TRAVERSE", "READ {salary}", "READ {*}", "MATCH {name}", "MATCH {*}")
 _ELEMENTS: Final = ("", "NODES *", "NODES Employee", "ELEMENTS Review", "RELATIONSHIPS *")
+_ADDED_IN_0_8: Final = (
+    "CREATE ON GRAPH * NODES New",
+    "DELETE ON GRAPH *",
+    "SET PROPERTY {seen} ON HOME GRAPH",
+    "SET LABEL * ON GRAPH shop",
+    "CREATE INDEX ON DATABASE *",
+    "SHOW CONSTRAINT ON DATABASE shop",
+    "SHOW TRANSACTION (*) ON DATABASE *",
+    "EXECUTE PROCEDURE apoc.* ON DBMS",
+    "EXECUTE FUNCTION apoc.text.* ON DBMS",
+    "LOAD ON ALL DATA",
+    "USER MANAGEMENT ON DBMS",
+    "SHOW ROLE ON DBMS",
+    "SHOW PRIVILEGE ON DBMS",
+    "DROP DATABASE ON DBMS",
+)
 _GRAPH: Final = (
     "CREATE (:Employee {name: 'a', salary: 1})-[:HAS {name: 'b'}]->(:Review {name: 'c'})"
 )
@@ -75,6 +93,8 @@ def scripts(chance: random.Random) -> Iterator[list[str]]:
             "CREATE OR REPLACE ROLE custom",
             *(_command(chance) for _ in range(chance.randrange(7))),
         ]
+        if chance.random() < 0.5:
+            script += [_newer_command(chance) for _ in range(chance.randint(1, 4))]
         other = chance.choice(("custom", "copied", "copied", chance.choice(_BUILT_IN)))
         yield [*script, "GRANT ROLE custom TO ada", f"GRANT ROLE {other} TO ada"]
 
@@ -91,7 +111,23 @@ def _command(chance: random.Random) -> str:
     return f"{verb} {privilege} {'FROM' if 'REVOKE' in verb else 'TO'} {role}"
 
 
+def _newer_command(chance: random.Random) -> str:
+    verb, role = chance.choice(("GRANT", "DENY")), chance.choice(("copied", "custom"))
+    return f"{verb} {chance.choice(_ADDED_IN_0_8)} TO {role}"
+
+
 def examine(release: str, commit: str, drawn: list[list[str]]) -> Findings:
+    older = [
+        script
+        for script in drawn
+        if not any(privilege in command for command in script for privilege in _ADDED_IN_0_8)
+    ]
+    findings = _compare(release, commit, drawn)
+    findings.update(_compare("0.7.0", COMMITS["0.7.0"], older))
+    return findings
+
+
+def _compare(release: str, commit: str, drawn: list[list[str]]) -> Findings:
     findings = Findings(1)
     for script, *outcomes in zip(
         drawn, _observe(commit, drawn), _observe(None, drawn), strict=True
