@@ -254,7 +254,7 @@ oracle: $(READY) $(CLIENTS_READY)
 
 regressions: $(READY) $(CLIENTS_READY)
 	@$(BIN)/python -m pytest -q tests/app/protocols/test_released_behaviour.py tests/process/test_mixed_backups.py \
-		tests/process/test_mixed_commands.py
+		tests/process/test_mixed_clients.py tests/process/test_mixed_commands.py
 	@$(SEEDED) -m tests.oracle.regressions --seed $(FIRST)
 
 soak: $(TOOLS_READY)
