@@ -1,6 +1,10 @@
 """Tests that the public API still has everything that a recorded release offered.
 
-Additions pass. For a rename, add a row to ``cluster_core/compat/aliases.py``.
+Additions pass, unless they are required. That includes a new field of a response: the clients'
+models are generated from its schema, and must also read an earlier release's responses, so give it
+a default in ``gateway/schemas/``.
+
+For a rename, add a row to ``cluster_core/compat/aliases.py``.
 """
 
 from pathlib import Path
@@ -13,6 +17,14 @@ from tests.surface.describe import PUBLIC_MODULES, SEPARATOR, describe, from_tex
 
 RELEASES = {path.stem: from_text(path.read_text()) for path in Path(__file__).parent.glob("*.txt")}
 
+_INDEX_FIELDS = ("properties", "twins", "unique")
+_ADDED_AFTER_FIRST_RELEASE = {
+    "DELETE /v1/indexes/{}/{} > response 200 application/json >": _INDEX_FIELDS,
+    "GET /v1/indexes > response 200 application/json > {} > indexes > [] >": _INDEX_FIELDS,
+    "POST /v1/indexes > response 200 application/json >": _INDEX_FIELDS,
+    "POST /v1/indexes > response 201 application/json >": _INDEX_FIELDS,
+    "GET /v1/status > response 200 application/json >": ("cautions", "follow", "mode"),
+}
 DELIBERATE = {
     "333d3b2": (
         "route > POST /v1/query > response 200 application/json > {} > rows > [] > {} > via: may",
@@ -22,6 +34,21 @@ DELIBERATE = {
         "python > app.main > Gateway > (",
         # These work, but a forwarded method has its signature only on an instance.
         "python > cluster_core.cluster > KotobaCluster > on_",
+        # This release had no clients, and cannot share a cluster with a later one.
+        *(
+            f"route > {response} {{}} > {field}: newly always"
+            for response, fields in _ADDED_AFTER_FIRST_RELEASE.items()
+            for field in fields
+        ),
+    ),
+    # The server still sends it. The schema is also the clients', which must read 0.7.0's backups.
+    "56c57f4": tuple(
+        f"route > {response} {{}} > backups > [] > {{}} > progress: may be absent"
+        for response in (
+            "DELETE /v1/backups/{} > response 200 application/json >",
+            "GET /v1/backups > response 200 application/json > {} > jobs > [] >",
+            "POST /v1/backups > response 202 application/json >",
+        )
     ),
 }
 """Accepted differences, by the start of their descriptions. See CHANGELOG.md."""
@@ -53,7 +80,7 @@ def breaks(recorded, current):
             found.append(f"{key}: may be absent")
     for key, value in current.items():
         is_new = value != recorded.get(key) and key.rpartition(SEPARATOR)[0] in recorded
-        if is_new and value in ("required", "possible"):
+        if is_new and value in ("required", "possible", "always"):
             found.append(f"{key}: newly {value}")
     return sorted(found)
 
@@ -94,6 +121,8 @@ def test_a_record_reads_back_unchanged(current):
         ({"f > (b)": ""}, []),
         ({"f > out > type null": "possible"}, ["f > out > type null: newly possible"]),
         ({"f > out": ""}, ["f > out: may be absent"]),
+        ({"f > more": "always"}, ["f > more: newly always"]),
+        ({"f > more": "", "f > more > inner": "always"}, []),
     ],
 )
 def test_removals_and_new_requirements_are_breaks_and_additions_are_not(change, expected):

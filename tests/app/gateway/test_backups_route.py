@@ -15,6 +15,7 @@ async def test_a_backup_is_started_listed_and_cancelled(client: httpx.AsyncClien
     asked = await client.post("/v1/backups", json={"target": "/b", "every_s": 60, "share": 1})
     assert asked.status_code == 202
     job = BackupJob.model_validate(asked.json())
+    assert asked.json()["backups"][0]["progress"] == 0  # the Python client of 0.8.0 requires it
     assert BackupJobsAnswer.model_validate((await client.get("/v1/backups")).json()).jobs == [job]
     assert (await client.delete(f"/v1/backups/{job.id}")).json() == asked.json()
 

@@ -96,6 +96,7 @@ class Backup(ResponseModel):
     upto: TimestampText | None
     asked_at: InstantText
     ended_at: InstantText | None
+    progress: float = 0.0
 
 
 @derived_from(status.BackupJobStatus)
