@@ -1,5 +1,6 @@
-"""Compares commands, bulk loads and column caches with those of the previous release."""
+"""Compares commands, bulk loads and column caches with those of earlier releases."""
 
+import json
 import re
 import subprocess
 import sys
@@ -13,12 +14,14 @@ from cluster_core.coordinator.derived.version_source import LARGE_GRAPH_VERSIONS
 from cluster_core.jobs.archive.record_pages import decode_record_page
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
+from tests.app.importer.wrapped_files import IMPORTS
 from tests.documents import ROOT
 from tests.fuzz.runs import KEY
 from tests.oracle.regressions.operations import differences
-from tests.previous_release import start_from
+from tests.previous_release import python_path, start_from
 from tests.process.test_mixed_releases import PATIENCE_S, assert_clean_logs
 from tests.process.test_mixed_releases import previous_release as previous_release  # noqa: PLC0414
+from tests.process.test_mixed_releases import release as release  # noqa: PLC0414
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -33,6 +36,10 @@ ACCOUNTS = (
     f"CREATE USER root SET PASSWORD '{PASSWORD}' CHANGE NOT REQUIRED",
     "GRANT ROLE limited TO clerk",
     "GRANT ROLE admin TO root",
+)
+GRAPH = (
+    "MATCH (n) OPTIONAL MATCH (n)-[r]->(m)"
+    " RETURN labels(n), properties(n), type(r), properties(r), properties(m)"
 )
 SHORT_PAGES = """
 import runpy
@@ -66,7 +73,7 @@ runpy.run_module("kotoba_server", run_name="__main__")
 
 def kotoba(source, cluster, *arguments, check=True):
     """Run the command line of a source tree, and return its exit code, stdout and stderr."""
-    command = ["env", f"PYTHONPATH={source}:{source}/app:{source}/clients/python"]
+    command = ["env", python_path(source)]
     command += [f"KOTOBA_PASSWORD={PASSWORD}", Path(sys.executable).with_name("kotoba")]
     command += [f"--url={cluster.urls[0]}", *arguments]
     done = subprocess.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False)
@@ -120,6 +127,24 @@ def test_commands_of_either_release_have_the_same_outcomes(previous_release, tmp
             db.cypher("CREATE ALIAS shop FOR DATABASE blue")
         assert outcomes(ROOT, cluster, "shop") == expected
         assert outcomes(previous_release, cluster, "shop") == expected
+
+
+def test_an_import_of_wrapped_properties_stores_what_it_did(release, previous_release, tmp_path):
+    cluster = LocalCluster(1, folder=tmp_path / "cluster", options={"partition_count": 1})
+
+    def stored(source, db, case):
+        for name, content in case.files.items():
+            (cluster.folder / name).write_text(content)
+        kotoba(source, cluster, "import", "--again", *case.arguments)
+        rows = db.cypher(GRAPH).rows
+        db.cypher("MATCH (n) DETACH DELETE n")
+        return sorted(json.dumps(row, sort_keys=True) for row in rows)
+
+    with cluster, Client(cluster.urls[0]) as db:
+        cluster.wait_settled(PATIENCE_S)
+        for name, case in IMPORTS.items():
+            if release in case.releases:
+                assert stored(ROOT, db, case) == stored(previous_release, db, case) != [], name
 
 
 def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release, tmp_path):

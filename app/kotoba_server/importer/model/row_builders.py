@@ -102,7 +102,8 @@ class DocumentRows:
         if exported := self._exported(line, document):
             return exported
         try:
-            fields = [(self._of(name), value) for name, value in flat_fields(document).items()]
+            entries = flat_fields(self._source, document).items()
+            fields = [(self._of(name), value) for name, value in entries]
         except BadSource as error:
             return BadRow(line, str(error))
         if _is_entity(document):
@@ -173,12 +174,13 @@ _METADATA: Final = frozenset({"version", "created_at", "updated_at"})
 _EXPORTED_KEYS: Final = {"nodes": _NODE_KEYS | _METADATA, "edges": _EDGE_KEYS | _METADATA}
 
 
-def flat_fields(document: Any) -> dict[str, Any]:
+def flat_fields(source: Source, document: Any) -> dict[str, Any]:
     """Return the entries of an object that are columns: all but the parts of an exported entity."""
     if not isinstance(document, dict):
         return {}
     if not _is_entity(document):
-        return document["data"] if _is_dump_envelope(document) else document
+        is_unwrapped = _is_dump_envelope(document) and "data" not in source.kept_wrappers
+        return document["data"] if is_unwrapped else document
     parts = _EDGE_KEYS if "source_cid" in document else _NODE_KEYS
     metadata = _METADATA if "cid" in document else ()
     return {k: value for k, value in document.items() if k not in parts and k not in metadata}

@@ -73,6 +73,8 @@ class Source:
     header: str | None = None
     """The header of a CSV file that has none."""
     columns: Mapping[str, str] = field(default_factory=dict)
+    kept_wrappers: frozenset[str] = frozenset()
+    """The keys of the JSON objects that are read as one column instead of being unwrapped."""
     delimiter: str = ","
     detects_delimiter: bool = False
     """If true, ``delimiter`` is only what the file's name suggests."""

@@ -13,6 +13,7 @@ import io
 import re
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import fields, replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
@@ -276,9 +277,43 @@ def _with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Sour
         replace(source, columns={m.column: m.spec for m in mappings if m.applies_to(source)})
         for source in sources
     ]
+    return _with_kept_wrappers(mapped, mappings)
+
+
+def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping]) -> list[Source]:
+    """Decide which JSON wrappers are columns. Raises BadSource unless every mapping matches.
+
+    A mapped ``metadata`` or ``properties`` is one. ``data`` and ``attributes`` may hold a column
+    of their own name, so they are kept only to be ignored, and only if a mapping would otherwise
+    match nothing.
+    """
+
+    def keeping(*wrappers: str) -> list[Source]:
+        return [
+            replace(source, kept_wrappers=frozenset(source.columns.keys() & wrappers))
+            for source in sources
+        ]
+
+    usual = keeping("metadata", "properties")
+    try:
+        _require_matches(mappings, usual)
+    except BadSource:
+        # As in 0.8.0, keys inside a mapped `metadata` match if that is also a plain column.
+        if (lifted := keeping("properties")) != usual:
+            with suppress(BadSource):
+                _require_matches(mappings, lifted)
+                return usual
+        ignored = {one.column for one in mappings if parse_column(one.spec).role == "ignore"}
+        if (whole := keeping("metadata", "properties", *ignored & {"data", "attributes"})) == usual:
+            raise
+        _require_matches(mappings, whole)
+        return whole
+    return usual
+
+
+def _require_matches(mappings: Sequence[_Mapping], sources: Sequence[Source]) -> None:
     for mapping in mappings:
-        _require_match(mapping, list(filter(mapping.applies_to, mapped)))
-    return mapped
+        _require_match(mapping, list(filter(mapping.applies_to, sources)))
 
 
 def _split_mapping(text: str) -> tuple[str, str]:

@@ -48,7 +48,7 @@ def sample_of(source: Source) -> Sample:
         if isinstance(content, Table):
             return _table_sample(content)
         if isinstance(content, Documents):
-            return Sample(_document_fields(content), content.notes)
+            return Sample(_document_fields(source, content), content.notes)
         return Sample([], content.notes)
 
 
@@ -60,14 +60,12 @@ def field_names(source: Source) -> Iterator[str]:
             yield from map(position_key, range(len(content.header)))
         elif isinstance(content, Documents):
             for document in content.documents:
-                yield from flat_fields(document.value)
+                yield from flat_fields(source, document.value)
     if isinstance(content, Graph):
         yield "id"
         # Only the choice of the id remains. A label lets untyped edges be read.
         ids = {key: f"{key}:ID" if is_id else key for key, is_id in declared_ids(source).items()}
-        # A mapping also keeps a node-link file's object `properties` from being unwrapped.
-        whole = {"properties": "properties"} if "properties" in source.columns else {}
-        unmapped = replace(source, columns=whole | ids, labels=("_",))
+        unmapped = replace(source, columns=ids, labels=("_",))
         with closing(Reading(unmapped)) as reading:
             for row in reading:
                 yield from () if isinstance(row, BadRow) else row.properties
@@ -81,7 +79,7 @@ def cells_of(source: Source, key: str) -> Iterator[Any]:
             for batch in cell_batches(content):
                 yield from batch.columns[place]
         elif isinstance(content, Documents):
-            yield from (flat_fields(one.value).get(key) for one in content.documents)
+            yield from (flat_fields(source, one.value).get(key) for one in content.documents)
 
 
 def cell_batches(table: Table) -> Iterator[Cells]:
@@ -104,10 +102,10 @@ def _table_sample(table: Table) -> Sample:
     return Sample(fields, table.notes, table.is_text, lines)
 
 
-def _document_fields(content: Documents) -> list[Field]:
+def _document_fields(source: Source, content: Documents) -> list[Field]:
     fields: dict[str, Field] = {}
     for count, (_, value, end) in enumerate(content.documents):
-        for name, cell in flat_fields(value).items():
+        for name, cell in flat_fields(source, value).items():
             fields.setdefault(name, Field(name, name)).cells.append(cell)
         if count >= _ROWS or end >= _BYTES:
             break

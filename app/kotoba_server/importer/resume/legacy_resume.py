@@ -65,7 +65,7 @@ def _changes_in_table(source: Source, table: Table) -> Iterator[str]:
 
 def _changes_in_documents(source: Source, content: Documents) -> Iterator[str]:
     for line, value, _ in content.documents:
-        fields = flat_fields(value)
+        fields = flat_fields(source, value)
         try:
             if (fields and fields is not value) or any(
                 _is_new_form(source, column_of(source, key), cell) for key, cell in fields.items()

@@ -91,7 +91,7 @@ def _keyed_graph(source: Source, layout: Layout) -> dict[str, Keys]:
 def _node_link(source: Source, documents: Iterator[Document], skipped: list[str]) -> Graph:
     declared = tuple(declared_ids(source).items())
     key = _id_key(
-        source.path, source.stamp, source.options.encoding, declared, tuple(source.columns)
+        source.path, source.stamp, source.options.encoding, declared, source.kept_wrappers
     )
     name = {None: "position", OBJECT_KEY: "their keys"}.get(key, repr(key))
     by = "" if key == "id" else f", with nodes named by {name}"
@@ -116,7 +116,7 @@ def _id_key(
     stamp: object,
     encoding: str | None,
     declared: tuple[tuple[str, bool], ...],
-    mapped: tuple[str, ...],
+    kept: frozenset[str],
 ) -> str | None:
     layout = layout_of(path, stamp, encoding)
     assert layout is not None
@@ -124,7 +124,7 @@ def _id_key(
     if "edges" not in graph:
         return OBJECT_KEY
     declared += ((OBJECT_KEY, True),)
-    return find_id_key(lambda kind: _array_in(path, encoding, graph[kind]), dict(declared), mapped)
+    return find_id_key(lambda kind: _array_in(path, encoding, graph[kind]), dict(declared), kept)
 
 
 def _is_graphson(source: Source, graph: dict[str, Keys]) -> bool:

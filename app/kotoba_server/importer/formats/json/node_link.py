@@ -55,22 +55,31 @@ def node_link_batches(
         if not isinstance(value, dict):
             row = value if isinstance(value, BadRow) else BadRow(line, "not an object")
         elif source.kind == "edges":
-            row = _edge(source, rows, line, *_parts(value, source.columns))
+            row = _edge(source, rows, line, *_parts(value, source.kept_wrappers))
         else:
-            row = _node(rows, line, position, id_key, *_parts(value, source.columns))
+            row = _node(rows, line, position, id_key, *_parts(value, source.kept_wrappers))
         yield Batch([row], [end])
 
 
-def _parts(element: dict[str, Any], mapped: Container[str]) -> _Parts:
-    """Separate the object ``properties``, unless ``--map`` names it.
+def _parts(element: dict[str, Any], kept: frozenset[str]) -> _Parts:
+    """Unwrap the objects that are not ``kept``, and separate the object ``properties``.
 
     Its keys are never structure: an edge may have a property ``source`` as well as a source.
     """
-    fields = unwrapped(element, {"metadata"} if "metadata" in mapped else ())
+    fields = unwrapped(element, {key for key in kept if not _wraps_structure(element, key)})
     inner = fields.get("properties")
-    if not isinstance(inner, dict) or "/" in inner or "properties" in mapped:
+    if not isinstance(inner, dict) or "/" in inner or "properties" in kept:
         return fields, {}
     return {name: value for name, value in fields.items() if name != "properties"}, inner
+
+
+def _wraps_structure(element: dict[str, Any], key: str) -> bool:
+    """Return whether only the wrapper ``key`` has the id or the ends, as in Cytoscape's files."""
+    if key not in _WRAPPERS or not isinstance(inner := element.get(key), dict):
+        return False
+    names = ("id", *(start for start, _ in _END_KEYS))
+    is_outside = any(name in names or _ID_LIKE.fullmatch(name) for name in element)
+    return not is_outside and any(name in inner for name in names)
 
 
 def _conflict(fields: dict[str, Any], inner: dict[str, Any]) -> str | None:
@@ -158,18 +167,18 @@ def name_of(id: Any) -> str:
 def find_id_key(
     documents: Callable[[Kind], Iterator[Document]],
     declared: Mapping[str, bool],
-    mapped: Container[str],
+    kept: frozenset[str],
 ) -> str | None:
     """Return the key of the nodes that the edges refer to, or None for their positions.
 
-    ``mapped`` are the keys in ``--map``, and ``declared`` says whether they are the id. Raises
-    Unreadable if several choices fit, and would connect different nodes.
+    ``declared`` says whether keys in ``--map`` are the id, and ``kept`` are the wrappers that stay
+    whole. Raises Unreadable if several choices fit, and would connect different nodes.
     """
 
     def objects(kind: Kind, count_max: int | None = None) -> _Objects:
         for position, document in enumerate(islice(documents(kind), count_max)):
             if isinstance(document.value, dict):
-                fields, inner = _parts(document.value, mapped)
+                fields, inner = _parts(document.value, kept)
                 yield position, inner | fields if kind == "nodes" else fields
 
     first = next(objects("nodes"), (0, {}))[1]
