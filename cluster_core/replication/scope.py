@@ -28,6 +28,6 @@ class Scope(Generic[ReplicaT]):
         self.partitions: Final = partitions
         self.replicas: Final[dict[GroupId, ReplicaT]] = {}
         self.holds: Final = AckBarrier(clock)
-        self.claims: Final = ClaimTable()
+        self.claims: Final = ClaimTable(partitions)
         self.changes_applied = 0
         """An estimate of the entries that the replicas have added to their change logs."""

@@ -274,8 +274,8 @@ def _is_held(evaluation: Evaluation, claims: ClaimTable, writes: Writes) -> bool
     if evaluation.held and conflicting_reader(evaluation, writes) is not None:
         return True
     return bool(claims.holders) and (
-        claims.blocks(writes, evaluation.record, 0, detaches=False)
-        or claims.hold_back(writes, evaluation.record, 0) is not None
+        claims.blocks(writes, evaluation, 0, detaches=False)
+        or claims.hold_back(writes, evaluation, 0) is not None
     )
 
 

@@ -17,6 +17,7 @@ import numpy as np
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.tables.table import Kind, Table
+from cluster_core.common.procedure_scope import is_in_procedure
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import Direction, Where
@@ -45,8 +46,14 @@ class EntityClass(NamedTuple):
 class ReadLog:
     """The reads of all statements of a transaction."""
 
-    def __init__(self) -> None:
+    def __init__(self, of_procedures: ReadLog | None = None) -> None:
+        self._of_procedures = of_procedures
         self.clear()
+
+    def recipients(self) -> tuple[ReadLog, ...]:
+        """Return the logs for the current read. That of a procedure enters a second one too."""
+        second = self._of_procedures
+        return (self, second) if second is not None and is_in_procedure() else (self,)
 
     def clear(self) -> None:
         self.searches: list[tuple[EntityClass, Where]] = []
@@ -96,8 +103,8 @@ class ReadRecorder:
     def search(
         self, of_vertices: bool, labels: tuple[str, ...], where: Where | None, values: int = 0
     ) -> None:
-        if self._log is not None:
-            self._log.search(EntityClass(VERTEX if of_vertices else EDGE, labels), where, values)
+        for log in self._logs():
+            log.search(EntityClass(VERTEX if of_vertices else EDGE, labels), where, values)
 
     def candidates(self, numbers: Array) -> None:
         """Exempt reads through this very array, which a logged search hands to its filter.
@@ -116,18 +123,25 @@ class ReadRecorder:
         codes = table.kinds_at(numbers, self._timestamp)
         for code, some in _grouped(codes, numbers):
             key = EntityClass(kind, table.kinds.names[code])
-            if (arrays := self._log.arrays_for(key, len(some))) is not None:
+            if entries := self._arrays_for(key, len(some)):
                 ids = table.id.take(some)
                 if kind == EDGE:
                     sources = generation.vertices.id.take(generation.source.take(some))
                     ids = np.stack([ids, sources], axis=1)
-                arrays.append(ids)
+                for arrays in entries:
+                    arrays.append(ids)
 
     def lists(self, lists: Lists, vertices: Array) -> None:
-        if self._log is None or (arrays := self._log.arrays_for(lists, len(vertices))) is None:
-            return
         table = self._generation.vertices
-        arrays.append(table.id.take(_stored(table, vertices)))
+        for arrays in self._arrays_for(lists, len(vertices)):
+            arrays.append(table.id.take(_stored(table, vertices)))
+
+    def _logs(self) -> tuple[ReadLog, ...]:
+        return () if self._log is None else self._log.recipients()
+
+    def _arrays_for(self, key: EntityClass | Lists, count: int) -> list[list[Array]]:
+        entries = (log.arrays_for(key, count) for log in self._logs())
+        return [arrays for arrays in entries if arrays is not None]
 
 
 def _stored(table: Table, numbers: Array) -> Array:

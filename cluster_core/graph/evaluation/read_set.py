@@ -154,7 +154,7 @@ class ReadSetMatcher:
                 return True
         if not self._lists or self._vertices.isdisjoint(map(_vertex_prefix, map(_key_of, writes))):
             return False
-        return any(key[2] in _ADJACENCY and self._is_listed(key) for key, _ in writes)
+        return any(key[2] in _ADJACENCY and self.is_listed(key) for key, _ in writes)
 
     def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
         """Return True if this write would have changed what was read.
@@ -162,7 +162,7 @@ class ReadSetMatcher:
         ``before(user_key)`` returns the record that the write replaces, or ``b""``.
         """
         if user_key[2] in _ADJACENCY:
-            return self._is_listed(user_key)
+            return self.is_listed(user_key)
         is_entry, usage = user_key in self._entries, self.read_set.usage
         if not keys.is_entity(user_key) or (is_entry and usage is None):
             return is_entry
@@ -176,7 +176,8 @@ class ReadSetMatcher:
             return True
         return usage is not None and (is_entry or any(matches)) and usage.differs(replaced, value)
 
-    def _is_listed(self, user_key: bytes) -> bool:
+    def is_listed(self, user_key: bytes) -> bool:
+        """Return True if an adjacency key is in one of the lists."""
         lists = self._lists
         return (
             user_key[: keys.ADJACENCY_PREFIX] in lists

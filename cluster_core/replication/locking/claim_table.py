@@ -26,10 +26,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSetMatcher
 from cluster_core.replication.locking.claims import Claim, Keys, Writes, covering_keys, group_of_key
-from cluster_core.replication.locking.precision_locks import FilterCompiler, PrecisionMatcher
+from cluster_core.replication.locking.precision_locks import (
+    FilterCompiler,
+    PrecisionMatcher,
+    StoredState,
+)
 from cluster_core.storage import keys
 
 __all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder", "Tier"]
@@ -154,7 +159,8 @@ class Holder:
 class ClaimTable:
     """Grants claims, and tells which writes they block."""
 
-    def __init__(self) -> None:
+    def __init__(self, partitions: Partitions | None = None) -> None:
+        self._partitions = partitions
         self.holders: Final[dict[int, Holder]] = {}
         self._locked: dict[bytes, Holder] = {}
         self._reserving: dict[Holder, None] = {}
@@ -167,27 +173,23 @@ class ClaimTable:
         self._promotions = count(0, -1)
         self._committed: dict[bytes, Timestamp] = {}
 
-    def blocks(
-        self, writes: Writes, before: Callable[[bytes], bytes], owner: int, *, detaches: bool
-    ) -> bool:
+    def blocks(self, writes: Writes, state: StoredState, owner: int, *, detaches: bool) -> bool:
         """Return True if another than ``owner`` holds a claim against ``writes``."""
         locked, own = self._locked, self.holders.get(owner)
         if locked and any(locked[key] is not own for key in locked.keys() & covering_keys(writes)):
             return True
         for holder in self._reserving:
-            if holder is not own and holder.reserves(writes, before, detaches=detaches):
+            if holder is not own and holder.reserves(writes, state.record, detaches=detaches):
                 lock = self._precision_locks.get(holder)
-                if lock is None or not lock.refines or detaches or lock.blocked_key(writes, before):
+                if lock is None or not lock.refines or detaches or lock.blocked_key(writes, state):
                     return True
         return False
 
-    def hold_back(
-        self, writes: Writes, before: Callable[[bytes], bytes], owner: int
-    ) -> Claim | None:
+    def hold_back(self, writes: Writes, state: StoredState, owner: int) -> Claim | None:
         """If precision locks of others block ``writes``, return a claim that waits for them."""
         blocked: Keys = {}
         for holder, matcher in self._precision_locks.items():
-            if holder.owner.number != owner and (key := matcher.blocked_key(writes, before)):
+            if holder.owner.number != owner and (key := matcher.blocked_key(writes, state)):
                 holder.held_back.add(key)
                 blocked[key] = None
         return Claim(writes=blocked) if blocked else None
@@ -374,7 +376,10 @@ class ClaimTable:
         self._index(holder, claim)
         matchers = self._precision_locks
         if claim.precision and (holder in matchers or len(matchers) < PRECISION_LOCKS_MAX):
-            matchers[holder] = PrecisionMatcher(claim.precision, self.compile_filter)
+            assert self._partitions is not None
+            matchers[holder] = PrecisionMatcher(
+                claim.precision, self.compile_filter, self._partitions, matchers.get(holder)
+            )
 
     def _enqueue(self, holder: Holder, claim: Claim) -> None:
         if holder.wanted is None:

@@ -88,6 +88,8 @@ class Grant(msgspec.Struct, array_like=True, frozen=True):
     floor: Timestamp = 0
     """A snapshot at this timestamp has every write that preceded the grant."""
     blockers: list[Blocker] = []
+    uses_details: bool = False
+    """The server uses the details of a precision lock, which one of 0.8.0 ignores."""
 
 
 class Demotion(msgspec.Struct, array_like=True, frozen=True):
@@ -213,7 +215,8 @@ class ClaimLeader:
         commit = self._table.last_commit(holder.granted.locks)
         evaluations = self._require_held(holder, request)
         floor = max([commit, *(evaluation.last_written for evaluation in evaluations)])
-        return Grant(True, has_waited, drain is _Drain.CURRENT and commit <= request.since, floor)
+        is_current = drain is _Drain.CURRENT and commit <= request.since
+        return Grant(True, has_waited, is_current, floor, uses_details=True)
 
     def _enter(self, request: ClaimRequest) -> Holder:
         for group in request.groups:

@@ -45,7 +45,7 @@ def require_unclaimed(
         return
     if claims.writing and (lists := claims.lists_being_extended(writes, owner)):
         raise _blocked(Claim(locks=dict.fromkeys(lists)))
-    if claims.blocks(writes, evaluation.record, owner, detaches=bool(detach)):
+    if claims.blocks(writes, evaluation, owner, detaches=bool(detach)):
         claim = claim_of_writes(writes, evaluation.record)
         if detach:
             claim.add(
@@ -54,7 +54,7 @@ def require_unclaimed(
                 )
             )
         raise _blocked(claim)
-    if needed := claims.hold_back(writes, evaluation.record, owner):
+    if needed := claims.hold_back(writes, evaluation, owner):
         raise _blocked(needed)
 
 

@@ -1,5 +1,7 @@
 """Tests of the claim table: which claims conflict, and in what order they are granted."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from cluster_core.common.partitions import Partitions
@@ -82,8 +84,9 @@ def test_claims_conflict_if_one_writes_what_the_other_holds(first, second, confl
 async def test_a_blocked_write_can_wait_for_its_blocker(held, write, is_blocked):
     table, before = ClaimTable(), lambda key: person(age=1) if key == A else b""
     request(table, 1, held)
-    assert table.blocks([write], before, 2, detaches=False) == is_blocked
-    assert not table.blocks([write], before, 1, detaches=False)
+    state = SimpleNamespace(record=before)
+    assert table.blocks([write], state, 2, detaches=False) == is_blocked
+    assert not table.blocks([write], state, 1, detaches=False)
     assert not is_blocked or claim_of_writes([write], before).conflicts_with(held)
 
 

@@ -16,6 +16,7 @@ from cluster_core.coordinator.statements.execution.claim_builder import Extent
 from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.execution.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.engine import _programs
@@ -177,6 +178,16 @@ def reserves_only_at_the_commit(patch):
 def lets_matches_pass_after_the_lease(patch):
     """A precision lock blocks nothing."""
     patch.setattr(PrecisionMatcher, "blocked_key", _nothing)
+
+
+def leaves_an_edge_to_nobody(patch):
+    """A leader tests an edge only if the list of its own end was read."""
+    patch.setattr(PrecisionMatcher, "_halves_read", lambda *_: [])
+
+
+def forgets_what_procedures_read(patch):
+    """A precision lock knows only the patterns of its statements."""
+    patch.setattr(SnapshotReader, "for_procedure", _nothing)
 
 
 # Waiting.
@@ -387,6 +398,18 @@ MUTANTS = [
         "a precision lock holds back a matching insert",
         precision_locks.insert_beside_a_search,
         "holder fails",
+    ),
+    _seen_by(
+        leaves_an_edge_to_nobody,
+        "the leader of one end decides whether an edge waits",
+        precision_locks.posts_beside_a_reader,
+        "did not wait",
+    ),
+    _seen_by(
+        forgets_what_procedures_read,
+        "a precision lock holds back a change to what a procedure has read",
+        precision_locks.updates_beside_a_procedure,
+        "did not wait",
     ),
     _seen_by(
         holds_back_the_whole_label,

@@ -14,12 +14,30 @@ from tests.simulation.schedules.steps import at_rest, execute
 UPDATE = "MATCH (u:User) WHERE toLower(u.name) = 'u1' SET u.n = u.n + 1"
 MATCHING = "CREATE (:User {name: 'U1', n: 0})"
 UNRELATED = "CREATE (:User {name: 'new', n: 0})"
+RENAME = "MATCH (u:User {{id: {}}}) SET u.name = '{}'".format
+POST = "MATCH (c:Channel {{id: 1}}) CREATE (c){}(:Message {{author: '{}'}})".format
+INCOMING, OUTGOING = "<-[:IN]-", "-[:HAS]->"
+USERS = "UNWIND range(0, 209) AS i CREATE (:User {id: i, name: 'u' + i, n: 0})"
+LINKS = (
+    """UNWIND [3, 9] AS i MATCH (u:User {id: i}), (v:User {id: i + 1})
+    CREATE (:Order {id: i, user: elementId(u)})-[:BY]->(u)-[:KNOWS]->(v)""",
+    """CREATE (c:Channel {id: 1}), (:Channel {id: 2}), (:Message {id: 0, author: 'bob'})
+    WITH c UNWIND range(1, 40) AS i
+    CREATE (c)-[:HAS {stars: i}]->(:Message {id: i, author: 'u' + i})-[:IN {stars: i}]->(c)""",
+)
 
 
 async def with_users(world):
     watch, _ = await prepared(world)
-    users = "UNWIND range(0, 209) AS i CREATE (:User {id: i, name: 'u' + i, n: 0})"
-    await cypher(world.nodes[0], users)
+    await cypher(world.nodes[0], USERS)
+    return watch
+
+
+async def with_links(world):
+    """Add two orders of users with friends, and a channel with messages in both directions."""
+    watch = await with_users(world)
+    for statement in LINKS:
+        await cypher(world.nodes[0], statement)
     return watch
 
 
@@ -48,6 +66,41 @@ async def insert_beside_a_search(world):
     await inserted
     assert await cypher(node, "MATCH (u:User) WHERE u.n > 0 RETURN u.name") == [["u1"]]
     await at_rest(world, watch, History())
+
+
+async def only_matches_wait(world, statements, matching, unrelated, times=1):
+    """Each holder runs ``statements``, and commits while ``matching`` waits.
+
+    New nodes get random partitions, so a write that creates some needs several ``times``.
+    """
+    node, other, third = world.nodes[:3]
+    for _ in range(times):
+        holder = Session(node)
+        for statement in statements:
+            await holder.run(statement)
+        await asyncio.sleep(LEASE_S + 0.1)
+        for write in unrelated:
+            await without_waiting(cypher(third, write))
+        written = await waiting(cypher(other, matching))
+        await holder.commit()
+        await written
+
+
+async def posts_beside_a_reader(world):
+    await with_links(world)
+    await posts_of_two_authors(world)
+
+
+async def posts_of_two_authors(world):
+    for link in (INCOMING, OUTGOING):
+        read = f"MATCH (:Channel {{id: 1}}){link}(m {{author: 'u7'}}) RETURN count(m)"
+        await only_matches_wait(world, [read, UPDATE], POST(link, "u7"), [POST(link, "bob")], 4)
+
+
+async def updates_beside_a_procedure(world):
+    await with_links(world)
+    read = "CALL apoc.merge.node(['User'], {id: 3}) YIELD node RETURN node.name"
+    await only_matches_wait(world, [UPDATE, read], RENAME(3, "new"), [RENAME(9, "new")])
 
 
 async def insert_beside_a_holder_that_stays(world):

@@ -137,6 +137,8 @@ class IndexSearch:
         if (tracker := self._reader.read_tracker) is not None:
             for label in definition.search.labels:
                 tracker.search(KINDS[query.of], (label,), None)
+                if noted := self._reader.for_procedure():
+                    noted.search(KINDS[query.of], (label,), None)
 
     async def _own_entries(self, definition: IndexDefinition, searcher: _Searcher) -> list[Any]:
         """Return the entries of the changed elements, and remember whose they are."""

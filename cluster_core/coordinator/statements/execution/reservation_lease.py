@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.scheduling.cancellation import Timers
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder
+from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder, details_of
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.statements import Statement
 from cluster_core.graph.evaluation.read_set import PredicateRead
@@ -47,8 +47,12 @@ class ReservationLease:
     has_lapsed = False
     """True once a lease has ended. The transaction then reserves only what it must."""
 
-    def __init__(self, claimant: Claimant, timers: Timers) -> None:
+    def __init__(
+        self, claimant: Claimant, timers: Timers, is_streaming: Callable[[], bool]
+    ) -> None:
+        """``is_streaming`` tells whether a statement may go on reading after its response."""
         self._claimant = claimant
+        self._is_streaming = is_streaming
         self._timers = timers
         self._lasting = Claim()
         self._precision = PrecisionLockBuilder()
@@ -70,16 +74,37 @@ class ReservationLease:
         searches = tracker.bounded(len(store.changes.touched))
         if tracker.listed_count <= KEYS_MAX and all(search in lasting for search in searches):
             return None
-        return self._precision.build(store, statements())
+        return self._detailed(self._precision.build(store, statements()), store)
 
-    def extended_lock(self, statements: Callable[[], list[Statement]]) -> PrecisionLock | None:
+    def extended_lock(
+        self, store: SnapshotStore, statements: Callable[[], list[Statement]]
+    ) -> PrecisionLock | None:
         """Return the lock that is held, if any, with the later ``statements`` that it lacks."""
         if (held := self._claimant.claimed.precision) is None or held.statements is None:
             return None
         extended = replace(
             self._precision.with_reads(held.reads, statements()), refines=held.refines
         )
+        extended = self._detailed(extended, store)
         return None if extended == held else extended
+
+    def shared_lock(self) -> PrecisionLock | None:
+        """Return the lock that is held, if its leaders are to test edges in another way."""
+        if (held := self._claimant.claimed.precision) is None:
+            return None
+        shared = self._shared(held)
+        return None if shared.shares_edges == held.shares_edges else shared
+
+    def _detailed(self, lock: PrecisionLock, store: SnapshotStore) -> PrecisionLock:
+        if lock.statements is None or self._is_streaming():
+            return lock
+        return self._shared(replace(lock, details=details_of(store)))
+
+    def _shared(self, lock: PrecisionLock) -> PrecisionLock:
+        """A leader of 0.8.0 tests only the edges whose own half was read."""
+        has_edges = bool(lock.reads.lists) or lock.reads.has_edge_predicate
+        can_share = lock.details is not None and self._claimant.all_use_details
+        return replace(lock, shares_edges=has_edges and can_share)
 
     def unrefined_lock(self) -> PrecisionLock | None:
         """Return the lock that makes the reservation block all its writes again, if it does not."""

@@ -63,6 +63,8 @@ class FragmentClient:
     async def scatter(self, request: FragmentRequest) -> list[Answered]:
         reader, tracker = self._reader, self._reader.read_tracker
         point = await reader.point()
+        if noted := reader.for_procedure():
+            noted.give_up()
 
         async def ask(server: NodeId, partitions: list[Partition]) -> Answered:
             piece = replace(request.piece, partitions=tuple(partitions))

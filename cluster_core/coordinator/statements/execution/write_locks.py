@@ -90,6 +90,8 @@ class WriteLocks:
     """As in ``ClaimOwner``."""
     has_summarized = False
     """True once a result depends on every match of a search."""
+    is_streaming = False
+    """True while a statement may go on reading after its response."""
     _is_unrefined = False
     """True once a precision lock cannot take the place of the reservation."""
     _claimant: Claimant | None = None
@@ -222,6 +224,8 @@ class WriteLocks:
             store.changes.has_read_locks = False
             is_current = await self._lock_and_reserve(store, deadline, facts, replayed)
             if not self._is_optimistic:
+                if is_current:
+                    await self._share_edges(deadline)
                 return is_current
             self._builder = None
         return self.failures > 0 or await self._are_targets_current(store, deadline)
@@ -238,7 +242,7 @@ class WriteLocks:
             lock = self._leased().precision_lock(store, replayed, merged)
             claim.precision = lock or self._unrefined_lock()
         elif self._lease is not None:
-            claim.precision = self._lease.extended_lock(replayed)
+            claim.precision = self._lease.extended_lock(store, replayed)
         if not (self._has_claims and (facts.has_reserved or claim.is_reservation)):
             return await self._claim(store, claim, deadline)
         lease = self._leased()
@@ -264,9 +268,15 @@ class WriteLocks:
                 return not isinstance(error, Outdated)
         return True
 
-    async def after_read(self, statements: Replayed, deadline: float) -> None:
+    async def after_read(self, store: SnapshotStore, statements: Replayed, deadline: float) -> None:
         """Add a statement that only reads to the precision lock, if the transaction has one."""
-        if self._lease is not None and (lock := self._lease.extended_lock(statements)):
+        if self._lease is not None and (lock := self._lease.extended_lock(store, statements)):
+            await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
+            await self._share_edges(deadline)
+
+    async def _share_edges(self, deadline: float) -> None:
+        """Send the precision lock again once its leaders have said how they test edges."""
+        if self._lease is not None and (lock := self._lease.shared_lock()):
             await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
@@ -350,7 +360,9 @@ class WriteLocks:
 
     def _leased(self) -> ReservationLease:
         if self._lease is None:
-            self._lease = ReservationLease(self._begin(), self._context.activity.local.timers)
+            self._lease = ReservationLease(
+                self._begin(), self._context.activity.local.timers, lambda: self.is_streaming
+            )
         return self._lease
 
     def _unrefined_lock(self) -> PrecisionLock | None:

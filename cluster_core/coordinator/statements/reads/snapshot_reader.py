@@ -17,6 +17,7 @@ from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.columns.reads.read_log import ReadLog
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.procedure_scope import is_in_procedure
 from cluster_core.common.reports.statement_usage import ScanTally, Usage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.time_slice import in_chunks
@@ -34,6 +35,7 @@ from cluster_core.coordinator.statements.reads.creation_order import (
     load_ranks,
 )
 from cluster_core.coordinator.statements.reads.index_candidates import ENTRIES_PER_MATCH, tally_for
+from cluster_core.coordinator.statements.reads.procedure_reads import ProcedureReads
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
@@ -296,10 +298,18 @@ class SnapshotReader:
             self._gather.scanned_earlier += earlier.scanned
         self._gather.view = view
 
+    @cached_property
+    def procedure_reads(self) -> ProcedureReads:
+        return ProcedureReads(self._reads.partitions)
+
+    def for_procedure(self) -> ProcedureReads | None:
+        """Return where to note the current read, if it is tracked and a procedure makes it."""
+        return self.procedure_reads if self.read_tracker and is_in_procedure() else None
+
     def read_log(self) -> ReadLog | None:
         """Return the log of cached reads, if reads are tracked. All statements share it."""
         if self._read_log is None and (tracker := self.read_tracker) is not None:
-            self._read_log = ReadLog()
+            self._read_log = ReadLog(self.procedure_reads.cached)
             tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partitions))
         return self._read_log
 

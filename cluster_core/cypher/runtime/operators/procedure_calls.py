@@ -10,6 +10,7 @@ from typing import Final
 
 from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
+from cluster_core.common.procedure_scope import in_procedure
 from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.security.actions import ADMINISTRATION, SCHEMA_CHANGES, SCHEMA_LISTINGS
 from cluster_core.common.security.principals import UNRESTRICTED
@@ -215,10 +216,10 @@ class ProcedureCall(Stage):
         first = invocation if procedure.takes_invocation else invocation.store
         output = procedure.body(first, *arguments)
         if not isinstance(output, AsyncGenerator):
-            yield await output
+            yield await in_procedure(output)
             return
         async with aclosing(output):
-            async for page in output:
+            while (page := await in_procedure(anext(output, None))) is not None:
                 yield page
 
     async def _prefetch(self, rows: Rows) -> tuple[dict[int, list[Datum]], dict[int, Datum]]:

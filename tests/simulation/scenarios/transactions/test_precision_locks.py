@@ -13,6 +13,7 @@ from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import Session
 from tests.simulation.schedules.precision_locks import (
     MATCHING,
+    RENAME,
     UNRELATED,
     UPDATE,
     lapsed,
@@ -40,11 +41,12 @@ SEARCHES = [
     "MATCH (v:User) WITH v AS u, toLower(v.name) AS name WHERE name = 'u1'",
     "UNWIND $names AS name MATCH (u:User) WHERE toLower(u.name) = name",
     "MATCH (u:User) WHERE toLower(u.name) = 'u1' WITH u ORDER BY u.id LIMIT 1",
+    "MATCH (u:User) WHERE reduce(s = 'u', id IN [u.id] | s + id) = 'u1'",
+    "MATCH (u:User) WHERE CASE u.id WHEN CASE u.n WHEN 5 THEN 0 END, 1 THEN true END",
     "CALL () { MATCH (u:User) WHERE toLower(u.name) = 'u1' RETURN u }",
     "OPTIONAL MATCH (x) WHERE elementId(x) ENDS WITH '!' MATCH (u:User {id: 1})",
 ]
 LINK = "MATCH (u:User {{id: {}}}) CREATE (u)-[:OWNS {{code: '{}'}}]->(:Item)".format
-RENAME = "MATCH (u:User {{id: {}}}) SET u.name = '{}'".format
 
 
 async def only_the_match_waits(world, holder, matching, unrelated):

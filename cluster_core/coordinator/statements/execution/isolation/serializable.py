@@ -118,6 +118,7 @@ class Serializable(Isolation):
         deadline = store.snapshot_reader.deadline
         if statement.program.traits.summarizes and (tracker := store.snapshot_reader.read_tracker):
             self.locks.has_summarized |= tracker.has_recent_search
+        self.locks.is_streaming = result.rest is not None or bool(self._scope.open_streams)
         statements = partial(self._history.followed_by, statement)
         if statement.program.access == "write" or store.changes.has_read_locks:
             can_replay = self._history.is_intact and store.is_repeatable
@@ -129,8 +130,8 @@ class Serializable(Isolation):
             )
         if is_contended and result.rest is None:
             return await self.locks.after_search(store, deadline)
-        if self._history.is_intact:
-            await self.locks.after_read(statements, deadline)
+        if self._history.is_intact and statement.program.traits.reads_graph:
+            await self.locks.after_read(store, statements, deadline)
         return True
 
     def _is_contended(self, statement: Statement) -> bool:

@@ -7,11 +7,12 @@ from contextlib import contextmanager
 from typing import Any, cast
 
 from cluster_core.columns.shard import Traffic
-from cluster_core.common.types import Digest, EntityId
+from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS
+from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.store import IndexQuery, Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
@@ -42,25 +43,37 @@ class StoreReads(StoreBase):
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
     ) -> AsyncGenerator[Sequence[Element], None]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.search(KINDS[search.of], search.labels, search.where)
         return self._overlay.scan(search, first, order)
 
     async def count(self, search: Search) -> int:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.count(KINDS[search.of], search.labels, search.where)
         return await self._overlay.count(search)
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.count(KINDS[of], (), None)
         return await self._overlay.count_by_label(of)
 
     async def seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
     ) -> list[list[Node]]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.seek(labels, names, zip(*wanted, strict=True))
         return await self._overlay.seek(labels, names, wanted)
 
     async def key_owners(
         self, labels: tuple[str, ...], names: tuple[str, ...], columns: Sequence[Sequence[Value]]
     ) -> list[Node | None] | None:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.seek(labels, names, columns)
         return await self._overlay.key_owners(labels, names, columns)
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.lookup(list(map(id_of, digests)))
         named = self.cids.named
         known = {one: named[one] for one in digests if one in named}
         asked = [one for one in dict.fromkeys(digests) if one not in known]
@@ -74,6 +87,8 @@ class StoreReads(StoreBase):
         return [one if isinstance(one, kind) and not one.deleted else None for one in found]
 
     async def stored_nodes(self, ids: Sequence[EntityId]) -> list[Node | None]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.lookup(ids)
         own = self.cids.by_integer_id  # a new node does not have its storage id yet
         found = (own.get(integer_id(name, name)) or [self.node(name)] for name in ids)
         nodes = [cast("Node", elements[0]) for elements in found]
@@ -88,6 +103,8 @@ class StoreReads(StoreBase):
         ]
         unknown = [number for number, new in zip(ids, own, strict=True) if not new]
         stored = await self.snapshot_reader.by_integer_id(KINDS[of], unknown)
+        if noted := self.snapshot_reader.for_procedure():
+            noted.lookup([id_of(it.digest) for matches in stored.values() for it in matches])
         found = (
             new or map(self._elements.of, stored[number])
             for number, new in zip(ids, own, strict=True)
@@ -109,6 +126,8 @@ class StoreReads(StoreBase):
         typed: bool = False,
         first: int = 8_192,
     ) -> AsyncGenerator[Links, None]:
+        if noted := self.snapshot_reader.for_procedure():
+            noted.expand(nodes := list(nodes), direction, types)
         return self._overlay.expand(nodes, direction, types, typed, first)
 
     async def prefetch_links(
@@ -119,6 +138,9 @@ class StoreReads(StoreBase):
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
+        if noted := self.snapshot_reader.for_procedure():
+            stored = (pair for pair in pairs if not any(map(is_new, pair)))
+            noted.between([(source.id, target.id) for source, target in stored], types)
         return await self._overlay.between(pairs, types)
 
     def node(self, id: EntityId) -> Node:
