@@ -26,6 +26,7 @@ ITEMS_MAX: Final = 4_000
 """The ids and values that are noted. Beyond it, procedures may have read anything."""
 _CALL_ITEMS: Final = 8
 """A read counts as at least so many."""
+_NAME_LENGTH_MAX: Final = 256
 _SCALARS: Final = (bool, int, float, str)
 
 
@@ -59,11 +60,11 @@ class ProcedureReads:
     def count(self, kind: int, labels: tuple[str, ...], where: Where | None) -> None:
         if where is not None:
             self.search(kind, labels, where)
-        elif self._has_room(1):
+        elif self._takes(1, labels):
             self.counts[kind, labels] = PredicateRead(kind, labels)
 
     def search(self, kind: int, labels: tuple[str, ...], where: Where | None) -> None:
-        if self._has_room(1):
+        if self._takes(1, labels):
             self._pending.append(lambda: self._tracker.search(kind, labels, where))
 
     def seek(
@@ -73,18 +74,18 @@ class ProcedureReads:
         comparisons = tuple(
             Comparison(name, "in", list(values))
             for name, values in zip(names, columns if self._room >= 0 else (), strict=False)
-            if self._has_room(len(values)) and all(type(value) in _SCALARS for value in values)
+            if self._takes(len(values), [name]) and all(type(value) in _SCALARS for value in values)
         )
         self.search(VERTEX, labels, AllOf(comparisons))
 
     def lookup(self, ids: Sequence[EntityId]) -> None:
-        if self._has_room(len(ids)):
+        if self._takes(len(ids)):
             self.elements.update(dict.fromkeys(ids))
 
     def expand(
         self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
     ) -> None:
-        if self._has_room(len(nodes)):
+        if self._takes(len(nodes), types or ()):
             stored = [node for node in nodes if len(node) == ID_BYTES]
             self._pending.append(lambda: self._tracker.edges_of(stored, direction, types))
 
@@ -93,7 +94,7 @@ class ProcedureReads:
     ) -> None:
         if types is None:
             self.expand([source for source, _ in pairs], "out", None)
-        elif self._has_room(len(pairs)):
+        elif self._takes(len(pairs), types):
             self._pending.append(lambda: self._track_pairs(pairs, types))
 
     def _track_pairs(
@@ -102,6 +103,9 @@ class ProcedureReads:
         for label in types:
             self._tracker.edges_between(pairs, label)
 
-    def _has_room(self, items: int) -> bool:
+    def _takes(self, items: int, names: Iterable[str] = ()) -> bool:
+        """Make room for a read. Its ``names`` are unchecked, and may not fit in a message."""
+        if not all(len(name) <= _NAME_LENGTH_MAX and name.isprintable() for name in names):
+            self.give_up()
         self._room -= max(_CALL_ITEMS, items)
         return self._room >= 0

@@ -101,6 +101,18 @@ def test_a_procedure_is_protected_where_a_pattern_has_read_the_same_list():
     check([([BY_AUTHOR(INCOMING), degree, UPDATE], POST(INCOMING, "bob"), [UNRELATED], 3)])
 
 
+@pytest.mark.parametrize("name", ["\ud800", "a\0b"], ids=["surrogate", "null"])
+def test_a_procedure_may_search_for_a_name_that_nothing_can_have(name):
+    async def scenario(world):
+        await with_links(world)
+        holder = Session(world.nodes[0])
+        await holder.run(f"{ORDER} RETURN apoc.node.degree(o, $name)", name=name)
+        await holder.run(UPDATE)
+        await holder.commit()
+
+    play(1, scenario)
+
+
 def test_only_a_new_edge_whose_ends_match_waits():
     play(1, precision_locks.posts_beside_a_reader)
 
