@@ -72,12 +72,68 @@ _ARRIVALS: Final = {
     "a matching update": "MATCH (u:User {id: 50}) SET u.name = 'u@'",
     "an unrelated insert": "CREATE (:«User {id: 1000, name: 'zed', n: 0}¦Audit {name: 'u@'}»)",
 }
+_LINKED_GRAPH: Final = Graph(
+    (
+        *_GRAPH.data,
+        "UNWIND [3, 9] AS i MATCH (u:User {id: i}), (v:User {id: i + 1})"
+        " CREATE (:Order {id: i})-[:BY]->(u)-[:KNOWS]->(v)",
+        "CREATE (c:Channel {id: 1}) WITH c UNWIND range(0, 39) AS i"
+        " CREATE (c)-[:HAS {stars: i}]->(:Message {author: 'u' + i})-[:IN {stars: i}]->(c)",
+    ),
+    _GRAPH.schema,
+)
+_FIND: Final = "MATCH (u:User) WHERE toLower(u.name) = 'u0'"
+_RENAME: Final = "MATCH (u:User {{id: {}}}) SET u.name = 'renamed'".format
+_POST: Final = (
+    "MATCH (c:Channel {{id: 1}}) UNWIND range(1, 2) AS i"
+    " CREATE (c)-[:HAS {{stars: {0}}}]->(:Message {{author: 'u{0}'}})-[:IN {{stars: {0}}}]->(c)"
+).format
+_READS: Final = {
+    "neighbours": (
+        "MATCH (o:Order {id: 3})«¦ OPTIONAL MATCH (o)»«-->¦--¦-[:BY]->¦-[*1..2]->¦-[*0..1]->»"
+        "(x«¦:User») RETURN x.name ORDER BY x.name",
+        _RENAME(3),
+        _RENAME("«9¦10¦50»"),
+    ),
+    "a procedure": (
+        "«MATCH (x:User {id: 3}) CALL apoc.create.addLabels(x, ['Seen']) YIELD node"
+        "¦CALL apoc.merge.node(['User'], {id: 3}) YIELD node"
+        "¦MATCH (o:Order {id: 3}) CALL apoc.neighbors.tohop(o, 'BY>', 1) YIELD node"
+        "¦CALL apoc.cypher.run('MATCH (x:User {id: 3}) RETURN x', {}) YIELD value"
+        " WITH value.x AS node» RETURN node.name",
+        _RENAME(3),
+        _RENAME("«9¦50»"),
+    ),
+    "relationships": (
+        "MATCH (:Channel {id: 1})««<-[:IN]-¦-[:HAS]->¦--»(m«¦:Message» {author: 'u7'})"
+        "¦«<-[:IN {stars: 7}]-¦-[:HAS {stars: 7}]->»(m)» RETURN count(m)",
+        _POST(7),
+        _POST(99),
+    ),
+}
+"""A statement that reads more than its conditions say, a write that changes its result, and an
+unrelated one."""
 
 
 def schedules(chance: random.Random) -> Iterator[Schedule]:
-    mixed = _mixed(chance)
+    mixed, own_chance = _mixed(chance), random.Random(repr(chance.getstate()))
     for number in count(1):
         yield next(mixed) if number % _WORK_EVERY else _search_and_work(chance)
+        if number % _WORK_EVERY == 0:
+            yield _read_and_work(own_chance)
+
+
+def _read_and_work(chance: random.Random) -> Schedule:
+    """A client changes what a scan finds, reads more, and works until another client writes."""
+    topic, is_related = chance.choice([*_READS]), chance.random() < 0.3
+    read, matching, unrelated = (chosen(chance, template) for template in _READS[topic])
+    statements = [read, f"{_FIND} SET u.seen = 1"]
+    if topic != "relationships":  # only a search that precedes the lock protects another label
+        chance.shuffle(statements)
+    held = (Step("a", action) for action in (Begin(), *statements, Idle(_WORK_S)))
+    steps = (*held, Step("b", matching if is_related else unrelated), Step("a", COMMIT))
+    write = "a matching write" if is_related else "an unrelated write"
+    return Schedule(steps, _LINKED_GRAPH, f"{write} beside {topic}")
 
 
 def _search_and_work(chance: random.Random) -> Schedule:
