@@ -106,7 +106,7 @@ _READS: Final = {
     ),
     "relationships": (
         "MATCH (:Channel {id: 1})««<-[:IN]-¦-[:HAS]->¦--»(m«¦:Message» {author: 'u7'})"
-        "¦«<-[:IN {stars: 7}]-¦-[:HAS {stars: 7}]->»(m)» RETURN count(m)",
+        "¦«<-[:IN {stars: 7}]-¦-[:HAS {stars: 7}]->»(m)» RETURN m.author",
         _POST(7),
         _POST(99),
     ),
