@@ -31,14 +31,21 @@ def prose_of(document: Path) -> str:
     return re.sub(r"(?ms)^```.*?^```", "", document.read_text())
 
 
+def anchors_of(document: Path) -> set[str]:
+    """Return the anchors of the headings, and those that moved headings have left behind."""
+    prose = prose_of(document)
+    headings = re.findall(r"(?m)^#+ (.+)", prose)
+    slugs = {re.sub(r"[^\w -]", "", heading).replace(" ", "-").lower() for heading in headings}
+    return slugs | set(re.findall(r'<a id="([\w-]+)"></a>', prose))
+
+
 def exists(reference: str, beside: Path) -> bool:
     """Return whether a path with an optional anchor resolves, relative to the file ``beside``."""
     path, _, anchor = reference.partition("#")
     target = beside.parent / path if path else beside
     if not (anchor and target.exists()):
         return target.exists()
-    headings = re.findall(r"(?m)^#+ (.+)", prose_of(target))
-    return anchor in {re.sub(r"[^\w -]", "", one).replace(" ", "-").lower() for one in headings}
+    return anchor in anchors_of(target)
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
