@@ -85,7 +85,25 @@ nav:
       - configuration.md
       - reference/limits.md
       - reference/consistency.md
+      - reference/import.md
+      - reference/export.md
+      - reference/bolt.md
+      - reference/plans.md
+      - reference/search.md
+      - reference/algorithms.md
+      - reference/plugins.md
+      - reference/embedding.md
+      - reference/administration.md
+      - reference/privileges.md
+      - reference/security.md
+      - reference/single-sign-on.md
+      - reference/query-log.md
+      - reference/recovery.md
+      - reference/memory.md
+      - reference/monitoring.md
+      - reference/chart.md
       - reference/benchmarks.md
+      - reference/neo4j-features.md
       - reference/neo4j-differences.md
       - reference/libraries.md
       - reference/glossary.md
