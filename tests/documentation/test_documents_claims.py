@@ -112,6 +112,7 @@ CLAIMS: Final = (
     Claim("docs/operate/clones.md", "documentation/test_clones_document.py", language="console"),
     Claim("docs/operate/restore.md", "documentation/test_restore_document.py", language="console"),
     Claim("docs/operate/restore.md", "documentation/test_restore_document.py", count=6),
+    Claim("docs/operate/security.md", "documentation/test_users_document.py", language="console"),
     Claim("docs/operate/standby.md", "documentation/test_standby_document.py", language="console"),
     Claim("docs/operate/standby.md", "documentation/test_standby_document.py", count=1),
     Claim("docs/operate/tls.md", "documentation/test_tls_document.py", count=7),

@@ -1,4 +1,4 @@
-"""Tests the commands in docs/operate/users.md."""
+"""Tests the commands in docs/operate/users.md and docs/operate/security.md."""
 
 import pytest
 
@@ -20,3 +20,10 @@ def test_every_command_gives_the_documented_output(tmp_path):
         assert "forbidden" in shell.run("kotoba --key-file orders.key keys")
         for password in ("correct-horse", "battery-staple", "tr0ub4dor"):
             assert password not in shell.background()
+
+
+def test_the_first_key_closes_a_cluster(tmp_path):
+    with Shell(tmp_path, ports_for(8080), partition_count=4) as shell:
+        play(session_of(ROOT / "docs/operate/security.md"), shell)
+        assert "unauthorized" in shell.run("kotoba cypher 'RETURN 1'")
+        assert "forbidden" in shell.run("kotoba --key-file shop.key keys")

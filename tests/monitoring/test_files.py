@@ -1,4 +1,4 @@
-"""Tests that ``monitoring/``, docs/operate/monitoring.md and the exported metrics agree."""
+"""Tests that ``monitoring/``, the pages on monitoring and the exported metrics agree."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from tests.documents import ROOT, blocks_of
 from tests.monitoring.prometheus import MONITORING, promtool
 
 PAGE: Final = ROOT / "docs/operate/monitoring.md"
+REFERENCE: Final = ROOT / "docs/reference/monitoring.md"
 RULES: Final = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
 DASHBOARD: Final = MONITORING / "grafana/dashboards/kotoba.json"
 METRIC: Final = re.compile(r"\b(?:kotoba|process)_[a-z_]+")
@@ -82,7 +83,7 @@ async def test_the_column_cache_metrics_are_exported_and_documented(metrics: str
         "fragment_bytes_total": 140,
     }
     assert {name: float(value) for name, value in values.items()} == expected
-    assert set(re.findall(r"`kotoba_column_cache_(\w+)`", PAGE.read_text())) == set(values)
+    assert set(re.findall(r"`kotoba_column_cache_(\w+)`", REFERENCE.read_text())) == set(values)
 
 
 def test_each_alert_has_a_paragraph_that_says_what_to_do() -> None:
@@ -94,14 +95,14 @@ def test_each_alert_has_a_paragraph_that_says_what_to_do() -> None:
 
 def test_each_issue_code_is_explained() -> None:
     schemas = orjson.loads((ROOT / "openapi/openapi.json").read_bytes())["components"]["schemas"]
-    text = PAGE.read_text()
+    text = REFERENCE.read_text()
     assert [code for code in schemas["IssueCode"]["enum"] if f"`{code}`" not in text] == []
 
 
 def test_the_commands_of_the_page_exist() -> None:
     root = typer.main.get_command(client_app)
     typed = [line for block in blocks_of(PAGE, "sh") for line in block.splitlines()]
-    typed += re.findall(r"`(kotoba [^`]+)`", PAGE.read_text())
+    typed += re.findall(r"`(kotoba [^`]+)`", PAGE.read_text() + REFERENCE.read_text())
     commands = [line.split("#")[0].split(">")[0].split() for line in typed]
     ours = [words[1:] for words in commands if words[0] == "kotoba"]
     assert len(ours) > 5

@@ -56,7 +56,7 @@ async def test_listed_commands_rebuild_every_grant_and_denial(node):
 
 
 def test_the_manual_has_every_action():
-    page = (ROOT / "docs/operate/privileges.md").read_text()
+    page = (ROOT / "docs/reference/privileges.md").read_text()
     assert [spec.words for spec in ACTIONS.values() if f"`{spec.words}" not in page] == []
 
 
