@@ -26,7 +26,10 @@ def test_every_function_is_documented() -> None:
 
 def test_all_of_gds_is_documented() -> None:
     """Every part of a name occurs as a word."""
-    words = set(re.findall(r"\w+", (ROOT / "docs/use/gds.md").read_text()))
+    _, reference = (
+        (ROOT / "docs/reference/algorithms.md").read_text().split("## Projections in GDS")
+    )
+    words = set(re.findall(r"\w+", (ROOT / "docs/use/gds.md").read_text() + reference))
     for each in (*PROCEDURES.values(), *FUNCTIONS.values(), *GRAPH_FUNCTIONS.values()):
         if each.name.startswith("gds."):
             assert words.issuperset(each.name.split(".")), each.name

@@ -89,7 +89,10 @@ def test_a_driver_program_prints_the_documented_output(
 
 @pytest.mark.parametrize(
     ("program", "printed"),
-    programs_of(ROOT / "docs/use/embedding.md"),
+    [
+        *programs_of(ROOT / "docs/use/embedding.md"),
+        *programs_of(ROOT / "docs/reference/embedding.md"),
+    ],
     ids=["cypher", "alone", "cluster", "procedure"],
 )
 def test_an_embedding_program_prints_the_documented_output(
@@ -114,3 +117,8 @@ def test_two_clients_get_the_documented_outcome_at_each_isolation_level(
 ) -> None:
     [(program, printed)] = programs_of(ROOT / "docs/use/transactions.md")
     assert run_program(program, tmp_path, server) == printed
+
+
+def test_the_program_that_passes_a_trace_runs(server: dict[int, int], tmp_path: Path) -> None:
+    (program,) = blocks_of(ROOT / "docs/operate/monitoring.md", "python")
+    assert run_program(program, tmp_path, server) == ""
