@@ -8,8 +8,11 @@ from typing import Any, Final, Literal, NamedTuple
 
 __all__ = ["Case", "Graph", "Statement", "single"]
 
-_WRITES: Final = re.compile(r"(?i)\b(CREATE|INSERT|MERGE|SET|REMOVE|DELETE|DROP)\b")
-_SCHEMA: Final = re.compile(r"(?i)\b(INDEX|CONSTRAINT)\b")
+_WRITES: Final = re.compile(
+    r"(?i)\b(CREATE|INSERT|MERGE|SET|REMOVE|DELETE|DROP)\b"
+    r"|\bapoc\.(atomic|nodes\.link|refactor|schema\.assert|ttl)\b|\.createNodeIndex\b"
+)
+_SCHEMA: Final = re.compile(r"(?i)\b(INDEX|CONSTRAINT|schema\.assert)\b")
 
 
 class Statement(NamedTuple):

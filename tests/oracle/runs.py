@@ -5,10 +5,12 @@ from __future__ import annotations
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
+
+from neo4j import GraphDatabase
 
 from benchmarks.harness.command import say
 from benchmarks.neo4j_server import QUICK_START, neo4j_server
@@ -39,8 +41,17 @@ _PROGRESS_S: Final = 15
 _Sent = TypeVar("_Sent")
 
 
-def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Schedule] = ()) -> None:
-    """Ask Neo4j for the outcomes that the recording lacks. If there are none, it is not started."""
+def record(
+    cases: Sequence[Case],
+    recording: Recording,
+    schedules: Sequence[Schedule] = (),
+    *,
+    with_new_ids: bool = False,
+) -> None:
+    """Ask Neo4j for the outcomes that the recording lacks. If there are none, it is not started.
+
+    ``with_new_ids``, it scans each graph in the order of creation, as a new store would.
+    """
     new_cases = [case for case in cases if not _is_answered(recording.get(case))]
     new_schedules = [s for s in schedules if not (s.needs_kotoba or recording.get_trace(s))]
     if not (new_cases or new_schedules):
@@ -57,13 +68,26 @@ def record(cases: Sequence[Case], recording: Recording, schedules: Sequence[Sche
             with_apoc=recording.with_apoc,
         ) as server,
     ):
-        with connected(server.url) as database:
+        ids = _without_id_reuse(server.url) if with_new_ids else nullcontext()
+        with ids, connected(server.url) as database:
             for case in by_graph(new_cases, "Neo4j"):
                 if not _is_answered(recording.get(case)):  # another run may have asked meanwhile
                     recording.put(case, database.run(case))
         with isolation_tester(server.url) as tester:
             for schedule in by_graph(new_schedules, "Neo4j", "schedules"):
                 recording.put_trace(schedule, fair_trace(partial(tester.run, schedule)))
+
+
+@contextmanager
+def _without_id_reuse(url: str) -> Iterator[None]:
+    """Neo4j reuses an id only after all transactions that are older than its deletion."""
+    with (
+        GraphDatabase.driver(url, auth=None, telemetry_disabled=True) as driver,
+        driver.session() as session,
+        session.begin_transaction() as transaction,
+    ):
+        transaction.run("RETURN 1").consume()
+        yield
 
 
 def fair_trace(run: Callable[[], Trace]) -> Trace:

@@ -16,13 +16,14 @@ from typing import Final
 from tests.oracle.cases import Case
 from tests.oracle.templates import chosen
 
-__all__ = ["CONTEXTS", "PLUGINS", "nested", "placed", "without_plugin"]
+__all__ = ["APOC_CONTEXTS", "CONTEXTS", "PLUGINS", "nested", "placed", "without_plugin"]
 
 PLUGINS: Final = Path(__file__).parent / "plugins"
 _DO_IT: Final = "apoc.cypher.doIt"
 _PLUGIN: Final = "oracle.run"
 _PROCEDURES: Final = {"doIt": _DO_IT, "a plugin": _PLUGIN}
-CONTEXTS: Final = ("CALL", "IN TRANSACTIONS", "iterate", *_PROCEDURES)
+APOC_CONTEXTS: Final = ("CALL", "IN TRANSACTIONS", "iterate", "doIt")
+CONTEXTS: Final = (*APOC_CONTEXTS, "a plugin")
 _ITERATED: Final = "YIELD total, failedOperations RETURN total, failedOperations"
 _DONE: Final = "YIELD value RETURN count(*) >= 0 AS done"
 _RETURNS: Final = re.compile(r"(?i)\bRETURN\b[^{}]*$")
