@@ -494,6 +494,13 @@ class Writes(Protocol):
         """Return True if any statement of the transaction has changed an element."""
         ...
 
+    def watch_changes(self) -> Sequence[Element]:
+        """Return a list that gets each element which the statement changes from now on.
+
+        It may have earlier ones. The relationships of a deleted hub are only marked as deleted.
+        """
+        ...
+
 
 class Batching(Protocol):
     """The inner transactions of ``CALL { … } IN TRANSACTIONS``."""

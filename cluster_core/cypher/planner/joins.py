@@ -1,4 +1,4 @@
-"""Planning of the access paths that are made of others: joins by value, and unions of seeks."""
+"""Planning of the access paths that are made of others: joins, live tables, unions of seeks."""
 
 from __future__ import annotations
 
@@ -6,32 +6,86 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from cluster_core.cypher.logical.early_reads import subject_of, with_reads
 from cluster_core.cypher.logical.operators import Prefilter
-from cluster_core.cypher.parser.expressions import Expression, ListOf
+from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Property, Slot
 from cluster_core.cypher.planner.access_paths import Find
-from cluster_core.cypher.planner.conditions import Identified
+from cluster_core.cypher.planner.conditions import Identified, JoinKey
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.operators.joins import HashJoin, Key, UnionSeek
-from cluster_core.cypher.runtime.operators.scans import ByCid, ByIdentity
+from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
+from cluster_core.cypher.runtime.operators.scans import ByCid, ByIdentity, ScanSpec
 
-__all__ = ["plan_hash_join", "plan_lookup", "plan_union"]
+__all__ = ["may_keep_table", "plan_hash_join", "plan_lookup", "plan_loop_scan", "plan_union"]
 
 _PlanAccess = Callable[[Find], partial[Any]]
 
 
 def plan_hash_join(find: Find, builder: PlanBuilder, plan: _PlanAccess) -> partial[Any]:
-    statement, first, nested = builder.statement, find.keys[0], find._replace(how="scan")
+    statement, nested = builder.statement, find._replace(how="scan")
     constant = [compared for compared in find.compared if not compared.needs]
     return partial(
         HashJoin,
         find.slot,
         plan(nested),
         plan(nested._replace(compared=constant)),
-        _key([key.own for key in find.keys], first.listed == "own", builder),
-        _key([key.value for key in find.keys], first.listed == "value", builder),
+        *_hashed_sides(find.keys, builder),
         statement.is_cached or not statement.writes,
         order_tag=statement.order_tag(),
+    )
+
+
+def may_keep_table(find: Find, builder: PlanBuilder) -> bool:
+    """Return True for an access path that each row of a call loop would pay a scan for."""
+    statement = builder.statement
+    if not statement.call_loops or statement.is_cached:
+        return False
+    if find.how == "seek":
+        return find.by_index is None and any(compared.needs for compared in find.compared)
+    return not (find.searches_by_row or (find.by_index and find.by_index.unique))
+
+
+def plan_loop_scan(
+    find: Find, builder: PlanBuilder, nested: partial[Any], spec_of: Callable[[Find], ScanSpec]
+) -> partial[Any]:
+    """The table depends only on its elements, since it notices no other change."""
+    statement = builder.statement
+    reads_graph = statement.dependencies.reads_graph
+
+    def blanked(read: Expression) -> Expression:
+        return Constant(None) if subject_of(read) == find.slot else read
+
+    varying = [it for it in find.compared if it.needs or reads_graph(it.value)]
+    constant = [it for it in find.compared if not (it.needs or reads_graph(it.value))]
+    keys = [key for key in _keys_of(find) if not reads_graph(with_reads(key.own, blanked))]
+    return partial(
+        LoopScan,
+        find.slot,
+        nested,
+        spec_of(find._replace(compared=constant)),
+        spec_of(find._replace(compared=varying)) if varying else None,
+        _hashed_sides(keys, builder) if keys else None,
+        statement.slot(),
+        order_tag=statement.order_tag(),
+    )
+
+
+def _keys_of(find: Find) -> Sequence[JoinKey]:
+    """The seek of a ``MERGE`` has no join keys, but its equalities serve as such."""
+    if find.keys or find.how != "seek":
+        return find.keys
+    return [
+        JoinKey(Property(Slot(find.slot), it.property), it.value, None, it.needs, it.condition)
+        for it in find.compared
+        if it.operator == "eq" and it.value is not None and it.bound_of is None
+    ]
+
+
+def _hashed_sides(keys: Sequence[JoinKey], builder: PlanBuilder) -> tuple[Key, Key]:
+    return (
+        _key([key.own for key in keys], keys[0].listed == "own", builder),
+        _key([key.value for key in keys], keys[0].listed == "value", builder),
     )
 
 

@@ -19,7 +19,13 @@ from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.access_paths import STORE_COSTS, Find
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.joins import plan_hash_join, plan_lookup, plan_union
+from cluster_core.cypher.planner.joins import (
+    may_keep_table,
+    plan_hash_join,
+    plan_lookup,
+    plan_loop_scan,
+    plan_union,
+)
 from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
@@ -364,6 +370,9 @@ class GraphPlanner:
     def _access(self, find: Find) -> partial[Any]:
         if find.how == "union":
             return plan_union(find, self.builder, self._access)
+        if may_keep_table(find, self.builder):
+            nested = self._search(find._replace(how="seek" if find.how == "seek" else "scan"))
+            return plan_loop_scan(find, self.builder, nested, self._scan_spec)
         if find.how == "hash":
             return plan_hash_join(find, self.builder, self._search)
         return self._search(find)
@@ -389,7 +398,7 @@ class GraphPlanner:
             return partial(scans.Seek, find.slot, find.labels, names, values, lists)
         first = BATCH if self.demand.order else self._first
         row_by_row = find.searches_by_row
-        exact = None if row_by_row else self._exact_flag(find)
+        exact = None if row_by_row or may_keep_table(find, self.builder) else self._exact_flag(find)
         return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row, exact=exact)
 
     def _exact_flag(self, find: Find) -> int | None:

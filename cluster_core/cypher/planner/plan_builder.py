@@ -53,6 +53,8 @@ class Statement:
     """Calls such as ``apoc.util.validate`` must see every row that their clause gets."""
     has_written: bool = False
     """An operator planned so far writes."""
+    call_loops: int = 0
+    """The number of call loops around the operator that is being planned."""
     lengths: dict[int, Expression] = field(default_factory=dict)
     """The length of each path or list that is only measured, and so is never built."""
     properties: dict[str, None] = field(default_factory=dict)

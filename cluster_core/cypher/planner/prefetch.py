@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 
 from cluster_core.cypher.planner.plan_builder import Statement
 from cluster_core.cypher.runtime.operators import calls, expand, merge, rows, scans, updates
+from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.procedure_calls import ProcedureCall, ProcedureLookup
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
 
@@ -40,7 +41,7 @@ def _reads_of(
     """Return the reads, their number up to the last lookup, and True if none is left out."""
     plan: list[Operator] = []
     needed, has_called = 0, False
-    for index, operator in enumerate(pipeline):
+    for index, operator in enumerate(map(_as_prefetched, pipeline)):
         for branch in _branches(operator, hops):
             inner, lookups, is_whole = _reads_of(branch, statement, hops)
             binds = is_whole and operator.stage in _BINDING
@@ -61,11 +62,20 @@ def _reads_of(
         elif operator.stage is rows.Filter and has_called:
             # It may test what the call writes. Without it, further hops could read far too much.
             hops = min(hops, 1)
-        elif operator.stage in _ROW_OPERATORS or _is_constant_scan(operator):
+        elif operator.stage in (*_ROW_OPERATORS, LoopScan) or _is_constant_scan(operator):
             plan.append(operator)
         elif operator.stage not in _WRITES + _NESTING:
             return plan, needed, False
     return plan, needed, True
+
+
+def _as_prefetched(operator: Operator) -> Operator:
+    """A live table serves a prefetch only if it exists from the first row on."""
+    if operator.stage is not LoopScan:
+        return operator
+    _, nested, _, row_spec, keys, *_ = _arguments(operator)
+    is_join = keys is not None and row_spec is None
+    return operator if is_join else replace(operator, stage=nested.func, open=nested)
 
 
 def _branches(operator: Operator, hops: int) -> Sequence[Pipeline]:

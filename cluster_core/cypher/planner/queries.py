@@ -60,6 +60,7 @@ from cluster_core.cypher.runtime.operators import calls, rows, updates
 from cluster_core.cypher.runtime.operators.expand import Expand
 from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
+from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
 from cluster_core.cypher.runtime.operators.scans import Seek
@@ -72,7 +73,7 @@ __all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
 
 _STATELESS: Final = (
     *(rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind),
-    *(ProcedureCall, Seek, Expand, calls.Apply),
+    *(ProcedureCall, Seek, LoopScan, Expand, calls.Apply),
 )
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
@@ -500,7 +501,9 @@ def _call_loop(clauses: list[bound_tree.Clause], builder: PlanBuilder) -> None:
     """One pipeline serves all rows, unless a stage blocks or could keep what it has read."""
     inner = builder.branch()
     inner.feeds_writes = builder.feeds_writes
+    builder.statement.call_loops += 1
     _clauses(clauses, inner, Demand())
+    builder.statement.call_loops -= 1
     together = all(operator.stage in _STATELESS for operator in inner.operators)
     lookups = prefetch_plan(inner.operators, inner.statement, hops=True)
     call, *readers = clauses

@@ -21,6 +21,7 @@ from cluster_core.cypher.runtime.operators.expand import Degree, Expand
 from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.operators.joins import HashJoin, UnionSeek
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
+from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.rows import Window
 from cluster_core.cypher.runtime.operators.scans import Scan
 from cluster_core.cypher.runtime.operators.semi_joins import FirstMatch
@@ -38,7 +39,7 @@ _SEARCHES: Final = (
     LoadCsv,
 )
 """Stages that may search far beyond the few rows that ``EXISTS`` or ``LIMIT`` needs."""
-_SCANS: Final = (Scan, CachedScan, HashJoin, UnionSeek)
+_SCANS: Final = (Scan, CachedScan, HashJoin, LoopScan, UnionSeek)
 """They may yield far more rows than those. A group's budget notices that."""
 _HOPS: Final = (Expand, Degree, CachedExpand, CachedDegree)
 _SOUGHT_ROWS_MAX: Final = 16

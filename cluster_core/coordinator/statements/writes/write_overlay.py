@@ -71,7 +71,7 @@ KEYS_PER_PAGE: Final = 200
 UNIQUE_KEYS_MAX: Final = 10_000
 """A search that lists more combinations of values scans the label instead."""
 CACHED_SCANS_MAX: Final = 32
-"""So many recent scans of at most one page are cached, for subqueries that repeat them."""
+"""So many recent counts, and scans of at most one page, are cached for rows that repeat them."""
 _CLASSES: Final[dict[Of, type[Element]]] = {"nodes": Node, "edges": Relationship}
 _KEY_BYTES: Final = 512
 """Cached lookup keys of this total size count as one element of memory."""
@@ -107,6 +107,7 @@ class WriteOverlay:
         self._sampler = sampler
         self._limits = limits
         self._scanned: dict[Hashable, list[Element]] = {}
+        self._counted: dict[Hashable, int] = {}
         self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
         self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
@@ -116,6 +117,7 @@ class WriteOverlay:
     def forget(self) -> None:
         """Drop all that is cached of the snapshot, which is about to be replaced."""
         self._scanned, self._sought, self._owners, self._paired = {}, {}, {}, {}
+        self._counted = {}
         self._weigh_cached(-self._cached_weight)
         self._adjacency.clear()
 
@@ -228,6 +230,8 @@ class WriteOverlay:
         """Return the changed elements that now match the search."""
         found: list[Element] = []
         if self._changes.touched and (candidates := await self._changed_candidates(search)):
+            if search.where is None and len(search.labels) < 2:
+                return list(candidates)
             fits = _fitting(search)
             async for some in in_slices(list(candidates), PAUSE_AFTER):
                 found += [one for one in some if fits(labels_of(one), one.properties or {})]
@@ -266,13 +270,24 @@ class WriteOverlay:
         has_unlisted = search.of == "edges" and self._must_scan_edges
         if has_unlisted or await self._unique_lookup(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
-        (row,) = await self._snapshot_reader.counts(search)
+        stored = await self._stored_count(search)
         if not self._changes.touched:
-            return row.count
+            return stored
         fits, gone = _fitting(search), 0
         async for replaced in self._replaced(search.of):
             gone += sum(fits(_stored_labels(one), one.properties) for one in replaced)
-        return row.count - gone + len(await self._changed(search))
+        return stored - gone + len(await self._changed(search))
+
+    async def _stored_count(self, search: Search) -> int:
+        key = search.of, search.labels, encode_where(search.where)
+        if key in self._counted:
+            return self._counted[key]
+        (row,) = await self._snapshot_reader.counts(search)
+        if self._caches and len(key[2]) <= _KEY_BYTES:
+            if len(self._counted) >= CACHED_SCANS_MAX:
+                del self._counted[next(iter(self._counted))]
+            self._counted[key] = row.count
+        return row.count
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
         if of == "edges" and self._must_scan_edges:

@@ -26,6 +26,7 @@ from cluster_core.cypher.runtime.context import (
     BULKY,
     BatchTooLong,
     ExecutionContext,
+    Rows,
     size_of,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
@@ -126,6 +127,20 @@ class Key(NamedTuple):
                 yield _Hashed(part.slice(cut.start, cut.stop), owners, hashes, failed[cut])
         run.passing_bytes = passing
 
+    async def of_rows(self, run: ExecutionContext, rows: Rows) -> list[Sequence[int] | None]:
+        """Return the distinct hashes of each row of a short batch, or None if its key fails."""
+        passing, found = run.passing_bytes, list[Sequence[int] | None]()
+        for value in await _outcomes(run, self.evaluator, RowBatch(rows)):
+            if type(value) in _PLAIN:
+                found.append(() if value is None else (hash(value),))
+            elif isinstance(value, Exception):
+                found.append(None)
+            else:
+                found.append([*dict.fromkeys(await _hashes(run, self._items(value)))])
+        run.passing_bytes = passing
+        await run.spend(len(rows))
+        return found
+
     def _items(self, value: Datum) -> list[Datum]:
         if value is None or isinstance(value, Exception):
             return []
@@ -138,6 +153,8 @@ async def _outcomes(run: ExecutionContext, evaluator: Evaluator, batch: Batch) -
     passing = run.passing_bytes
     try:
         try:
+            if len(batch) == 1:
+                return await evaluator.outcomes(run, batch.rows())
             return (await evaluator.vector(run, batch)).values()
         except CypherError:
             if len(batch) > BATCH:

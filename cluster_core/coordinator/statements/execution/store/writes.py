@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import asdict
 
@@ -96,6 +96,9 @@ class StoreWrites(StoreReads):
     def has_changes(self) -> bool:
         return bool(self.changes.touched)
 
+    def watch_changes(self) -> Sequence[Element]:
+        return self.changes.indexes.log()
+
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
         catalog = self._context.indexes
@@ -103,6 +106,7 @@ class StoreWrites(StoreReads):
 
     async def finish(self) -> Counters:
         """End a statement and count its changes. Raises StillConnected or a constraint's error."""
+        self.changes.indexes.end_log()
         if self._deletion is not None and (unlisted := await self._deletion.finish()):
             self._counters.add_lasting(Effects(relationships_deleted=unlisted))
         counters, self._counters = self._counters, Counters()

@@ -1,0 +1,120 @@
+"""Tests that a call loop scans once, and that each row still sees the calls so far."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.planner import patterns
+from cluster_core.cypher.runtime.operators import loop_scans
+from tests.cluster_core.cypher.town import rows_of
+from tests.cluster_core.single_node import single_node
+from tests.seeds import reported_seed
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+PEOPLE = """UNWIND range(0, $count - 1) AS id
+    CREATE (p:Person {id: id, name: 'n' + id % $names, tags: ['n' + id % 3, 'n' + id % 5]})
+    CREATE (p)-[:KNOWS {id: id, name: p.name}]->(p)"""
+MERGE = """UNWIND $rows AS row
+    CALL apoc.merge.node(['Person'], {id: row.id}, {name: row.name, boss: row.boss}) YIELD node"""
+DYNAMIC = """UNWIND $rows AS row
+    CALL apoc.cypher.doIt(row.change + ' RETURN count(*)', {row: row}) YIELD value"""
+PERSON = "MATCH (p:Person {id: row.id})"
+CHANGES = [
+    "CREATE (p:Person {id: row.id + 100, name: row.name})-[:KNOWS {id: 99, name: row.name}]->(p)",
+    "CREATE (:Other {id: row.id, name: row.name})",
+    "MATCH (p:Other {id: row.id}) SET p:Person",
+    f"{PERSON} SET p.name = row.name, p.tags = [row.boss]",
+    f"{PERSON} REMOVE p.name",
+    f"{PERSON} REMOVE p:Person",
+    f"{PERSON} DETACH DELETE p",
+    "MATCH ()-[r:KNOWS {id: row.id}]->() SET r.name = row.name",
+    "MATCH ()-[r:KNOWS {id: row.id}]->() DELETE r",
+]
+PATTERNS = [
+    "MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss)",
+    "MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss) AND p.id < 6",
+    "MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss) AND p.id > row.id",
+    "MATCH (p) WHERE toUpper(p.name) IN [toUpper(row.boss), toUpper(row.name)]",
+    "MATCH (p:Person) WHERE row.boss IN p.tags",
+    "MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss) OR p.id + 1 = row.id",
+    "MATCH (p:Person {name: row.boss})",
+    "MATCH (p:Person) WHERE p.name STARTS WITH row.boss",
+    "MATCH (p:Person {name: 'n1'})",
+    "MATCH (p:Person)",
+    "OPTIONAL MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss)",
+    "MATCH ()-[p:KNOWS]->() WHERE toUpper(p.name) = toUpper(row.boss)",
+    "MATCH ()-[p:KNOWS]->() WHERE toUpper(startNode(p).name) = toUpper(row.boss)",
+    "WITH *, {id: COUNT { (:Person) }} AS p",
+]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["any", "created"])
+async def server(request):
+    config = ClusterConfig(partition_count=2, limits=LimitConfig(row_order=request.param))
+    async with single_node(config) as running:
+        running.row_order = request.param
+        yield running
+
+
+@pytest.fixture(autouse=True)
+def early_tables(monkeypatch):
+    monkeypatch.setattr(loop_scans, "_REPEATED_ENTRIES_MIN", 0)
+
+
+async def reset(server, count, names):
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    await rows_of(server, PEOPLE, count=count, names=names)
+
+
+@pytest.mark.parametrize("pattern", PATTERNS)
+async def test_a_table_finds_what_a_scan_for_each_row_finds(server, pattern, monkeypatch):
+    chance = Random(f"{reported_seed()} {pattern}")
+    rows = [
+        {"at": at, "id": chance.randrange(12), "change": chance.choice(CHANGES)}
+        | {key: f"n{chance.randrange(4)}" for key in ("name", "boss")}
+        for at in range(30)
+    ]
+    results = []
+    for column in ("kept", "scanned"):  # two texts, so two plans
+        await reset(server, 12, 4)
+        text = f"{DYNAMIC} {pattern} RETURN row.at, p.id AS {column}"
+        results.append(sorted(await rows_of(server, text, rows=rows), key=repr))
+        monkeypatch.setattr(patterns, "may_keep_table", lambda *_: False)
+    assert results[0] == results[1] != []
+
+
+async def test_the_matches_of_a_row_are_in_the_order_of_a_scan(server):
+    await reset(server, 2, 2)
+    rows = [{"id": 7, "name": "n1", "boss": "n0"}, {"id": 8, "name": "n1", "boss": "n1"}]
+    found = await rows_of(server, f"{MERGE} {PATTERNS[0]} RETURN p.id", rows=rows)
+    expected = [0, 7, 8, 1] if server.row_order == "created" else [0, 1, 7, 8]
+    assert [key for (key,) in found] == expected
+
+
+async def test_an_element_whose_key_fails_raises_its_error(server):
+    await reset(server, 2, 2)
+    rows = [{"id": 7, "name": "n1", "boss": "n0"}, {"id": 8, "name": 1, "boss": "n1"}]
+    with pytest.raises(Exception, match="toUpper"):
+        await rows_of(server, f"{MERGE} {PATTERNS[0]} RETURN p.id", rows=rows)
+
+
+@pytest.mark.parametrize(
+    "clauses",
+    [
+        *PATTERNS[:4],
+        PATTERNS[7],
+        PATTERNS[-1],
+        "MATCH (p:Person {name: node.boss})",
+        "MERGE (p:Person {name: node.boss})",
+    ],
+)
+async def test_the_label_is_not_scanned_for_each_row(server, clauses):
+    await reset(server, 200, 200)
+    rows = [{"id": -at, "name": f"new{at}", "boss": f"n{at}"} for at in range(1, 51)]
+    result = await server.execute_cypher(f"{MERGE} {clauses} RETURN count(p)", {"rows": rows})
+    assert 1 <= result.scanned / 200 < len(rows) / 5
