@@ -48,6 +48,7 @@ __all__ = [
     "live_slots",
     "nested_in",
     "operators_of",
+    "parts_of",
     "pins_rows",
     "references",
     "slots_bound",
@@ -150,6 +151,16 @@ def children(operator: Operator) -> list[Operator]:
             return []
         case _:
             assert_never(operator)
+
+
+def parts_of(operator: Operator) -> Iterator[Operator]:
+    """Yield an operator and those in it, at any depth."""
+    yield operator
+    for child in children(operator):
+        yield from parts_of(child)
+    for nested in nested_in(expressions_of(operator)):
+        for child in operators_of(nested.query) if nested.batched_call is None else ():
+            yield from parts_of(child)
 
 
 # Slots

@@ -15,6 +15,10 @@ Running a whole window row by row would be slow, so it has two parts:
 2. The rest runs in batches. A clause joins the loop only if it may see the calls in another way:
    by a pattern, in a procedure, or in a property that it also writes.
 
+A pattern after an ``UNWIND`` ends the loop instead, and so finds what all calls have written. There
+Neo4j has a barrier or reads one row ahead, depending on its plan. A loader that unwinds the
+references of each row must not lose those to later rows, so finding more is the safe side.
+
 Labels, types and keys that the call gets as data could be any. If the loop is shorter without them,
 the plan has both forms of the window, and chooses by the names in its rows.
 
@@ -55,8 +59,8 @@ from cluster_core.cypher.logical.analysis import (
     children,
     expressions_of,
     is_volatile,
-    nested_in,
     operators_of,
+    parts_of,
     slots_bound,
     slots_read,
     writes,
@@ -79,7 +83,7 @@ def make_calls_lazy(query: Query, info: StatementInfo) -> None:
     """Rewrite a statement and its subqueries in place."""
     if query.writes and any(procedure.writes for procedure in info.procedures):
         clauses = operators_of(query)
-        parts = chain.from_iterable(map(_parts, clauses))
+        parts = chain.from_iterable(map(parts_of, clauses))
         deletes = _effects(clauses).deletes or any(isinstance(part, Delete) for part in parts)
         _Rewriter(info, Dependencies(query, info), deletes).rewrite_statement(query)
 
@@ -142,28 +146,34 @@ class _Rewriter:
 
         It puts one where it expects the fewest rows. For a conflict with a clause before the call,
         that is before the call too, unless a selective filter follows or the call is in a subquery
-        that adds no rows. An untyped variable could be an element, so its use
-        conflicts with a creation.
+        that adds no rows. An untyped variable could be an element, so its use conflicts with a
+        creation; that barrier precedes the first clause between them that adds rows. One between
+        two creations precedes a filter between them.
         """
         earlier = self._of_clauses(branch[max(0, start - DISTANCE_MAX) : start])
         window, adds_no_rows = Footprint(), _adds_no_rows(branch[start])
         is_narrowed = is_untyped = has_created = False
+        placed: int | None = None
         for index, clause in enumerate(branch[start : start + DISTANCE_MAX], start):
             own = self._of_clauses([clause])
-            creates = any(isinstance(part, Create | Merge) for part in _parts(clause))
+            creates = any(isinstance(part, Create | Merge) for part in parts_of(clause))
             has_written = bool(window.writes or window.created)
+            if creates and (is_untyped or placed is not None):
+                return index if placed is None else placed
             if index > start and (
                 _is_eager(clause)
                 or _conflict(window, own)
                 or (is_narrowed and (creates or _conflict(earlier, own)))
                 or (adds_no_rows and _conflict(earlier, own))
-                or (is_untyped and creates)
                 or (has_created and own.map_keys)
                 or (has_written and isinstance(clause, Match | Unwind | CallProcedure))
             ):
                 return index
             window.add(own)
             has_created |= creates
+            follows_creation = has_created and isinstance(clause, Filter)
+            if placed is None and (follows_creation or (is_untyped and _adds_rows(clause))):
+                placed = index
             is_narrowed |= _is_selective(clause)
             is_untyped |= isinstance(clause, Projection) and any(
                 self.info.kinds[slot] is Kind.ANY for slot, _ in clause.computed
@@ -196,7 +206,9 @@ class _Rewriter:
         if (size := self._loop_size(window, rest, watched)) >= general_size:
             return None
         values: list[Expression] = []
-        bound = {slot for clause in window for part in _parts(clause) for slot in slots_bound(part)}
+        bound = {
+            slot for clause in window for part in parts_of(clause) for slot in slots_bound(part)
+        }
         for call in chain.from_iterable(map(_calls_in, window[:size])):
             if (names := computed_names(call)) is None:
                 return None
@@ -232,11 +244,15 @@ class _Rewriter:
     def _loop_size(
         self, window: list[Clause], rest: list[Clause], watched: set[str] | None = None
     ) -> int:
-        size, is_needed = 1, False
+        size, is_needed, has_unwound = 1, False, False
         for index, clause in enumerate(window[1:], 1):
             if isinstance(clause, Projection) and not clause.is_map:
                 break  # it counts rows
-            is_needed = is_needed or self._sees_calls(window[: index + 1], size, watched)
+            if self._sees_calls(window[: index + 1], size, watched):
+                if has_unwound and any(isinstance(it, Match | Merge) for it in parts_of(clause)):
+                    break
+                is_needed = True
+            has_unwound |= isinstance(clause, Unwind)
             inside, outside = window[: index + 1], window[index + 1 :] + rest
             if is_needed and _groups(inside).isdisjoint(_groups(outside)):
                 size, is_needed = index + 1, False
@@ -259,9 +275,9 @@ class _Rewriter:
             return Constant(None) if is_settled or self._may_move(clauses, size, read) else read
 
         own = self._of_clauses([with_reads(clause := clauses[-1], blanked)])
-        if not any(map(_seeks_lone_node, _parts(clause))):
+        if not any(map(_seeks_lone_node, parts_of(clause))):
             own.sought.clear()  # a new node has no relationship to be found by
-        for part in _parts(clause):
+        for part in parts_of(clause):
             if isinstance(part, CallProcedure) and not part.procedure.writes:
                 own.add(self.dependencies.of_clause(part))
         if any(name is not None for _, name in own.writes & effects.reads):
@@ -321,18 +337,8 @@ class _Rewriter:
         return found
 
 
-def _parts(clause: Clause) -> Iterator[Clause]:
-    """Yield a clause and those in it, at any depth."""
-    yield clause
-    for child in children(clause):
-        yield from _parts(child)
-    for nested in nested_in(expressions_of(clause)):
-        for child in operators_of(nested.query) if nested.batched_call is None else ():
-            yield from _parts(child)
-
-
 def _calls_in(clause: Clause) -> list[CallProcedure]:
-    return [part for part in _parts(clause) if isinstance(part, CallProcedure) and writes(part)]
+    return [part for part in parts_of(clause) if isinstance(part, CallProcedure) and writes(part)]
 
 
 def _effects(clauses: Sequence[Clause]) -> Footprint:
@@ -363,7 +369,19 @@ def _is_eager(clause: Clause) -> bool:
     return any(
         isinstance(part, Delete | LoadCsv)
         or (isinstance(part, CallProcedure) and part.procedure.in_transactions)
-        for part in _parts(clause)
+        for part in parts_of(clause)
+    )
+
+
+def _adds_rows(clause: Clause) -> bool:
+    """Return True if Neo4j expects more rows after a clause: it unwinds, or scans without a key."""
+    if not (isinstance(clause, Match) and _seeks_lone_node(clause)):
+        return isinstance(clause, Unwind)
+    return not any(
+        isinstance(test, tree.Binary)
+        and test.operator == "="
+        and any(subject_of(side) in clause.graph.declares for side in (test.left, test.right))
+        for test in clause.graph.conditions
     )
 
 

@@ -68,6 +68,21 @@ async def test_a_row_sees_later_calls_only_after_a_barrier(server, clauses, expe
         assert await column(server, f"{call} {clauses}") == expected, call
 
 
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        ("UNWIND [1 - i % 2] AS k MATCH (t:T {k: k}) RETURN i", [1, 2, 3]),
+        ("UNWIND [1 - i % 2] AS k MATCH (t:T {k: k}) RETURN n.v", [1, 2, 3]),
+        ("UNWIND [1] AS once RETURN COUNT { (:T) }", [2, 2, 2]),
+        ("UNWIND [1] AS once WITH * WHERE n.new RETURN i", [1, 2]),
+        ("UNWIND [1] AS once MERGE (p:P) CREATE (n)-[r:R {v: n.v}]->(p) RETURN r.v", [1, 2, 3]),
+    ],
+)
+async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, expected):
+    for call in (LITERAL, COMPUTED, f"CALL (i) {{ {LITERAL} RETURN n }}"):
+        assert await column(server, f"{call} {clauses}") == expected, call
+
+
 async def test_the_eager_form_ends_before_its_filter(server):
     eager = LITERAL.replace("node(", "node.eager(")
     assert await column(server, f"{eager} WHERE n.new RETURN i") == [2]
