@@ -14,12 +14,12 @@ from typing import Final
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["FIRST_POSITION", "ITEM_POSITIONS", "POSITION_AGGREGATES"]
+__all__ = ["FIRST_POSITION", "ITEM_POSITIONS", "POSITIONED_ITEMS_MAX", "POSITION_AGGREGATES"]
 
 FIRST_POSITION: Final = "first position"
 ITEM_POSITIONS: Final = "item positions"
 _UNKNOWN: Final = -1
-_ITEMS_MAX: Final = 50_000
+POSITIONED_ITEMS_MAX: Final = 50_000
 """The positions of a longer list could exceed the size limit of a value."""
 
 
@@ -64,7 +64,7 @@ class _ItemPositions(Accumulator):
 
     def add(self, value: Datum, /, *others: Datum) -> None:
         (position,), earlier = others, self._positions
-        if value is None or len(earlier) > _ITEMS_MAX:
+        if value is None or len(earlier) > POSITIONED_ITEMS_MAX:
             return
         if earlier and not self._has_ties:
             place = _first_difference(earlier[-1], position)
@@ -72,7 +72,11 @@ class _ItemPositions(Accumulator):
         earlier.append(position)
 
     def result(self) -> Datum:
-        return self._positions if self._has_ties and len(self._positions) <= _ITEMS_MAX else None
+        return (
+            self._positions
+            if self._has_ties and len(self._positions) <= POSITIONED_ITEMS_MAX
+            else None
+        )
 
 
 POSITION_AGGREGATES: Final = {

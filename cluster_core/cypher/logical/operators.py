@@ -41,6 +41,7 @@ __all__ = [
     "Frozen",
     "Match",
     "Operator",
+    "PartPositions",
     "Prefilter",
     "Projection",
     "Query",
@@ -64,3 +65,14 @@ class Frozen(Expression):
 
     PARTS = ("value",)
     value: Expression
+
+
+@dataclass(slots=True)
+class PartPositions(Expression):
+    """The position of each of ``items``, whose parts are in ``lists`` (``list_parts.py``)."""
+
+    PARTS = ("items", "lists")
+    items: Expression
+    lists: Expression
+    are_unsorted: bool
+    """The items of one part are tied. Otherwise the parts are."""

@@ -17,7 +17,8 @@ Any other                   The input row's, so the matches of one row are tied
 ==========================  ================================================================
 
 A list that was collected without a sort adds no order. Its items get back the positions of their
-rows, or else are tied if those were (``unsorted_lists.py``).
+rows, or else are tied if those were (``unsorted_lists.py``). A list that consists of such lists
+keeps their ties (``list_parts.py``).
 A statement without a write group (``write_order.py``) stays as it is.
 """
 
@@ -51,6 +52,7 @@ from cluster_core.cypher.functions.positions import FIRST_POSITION, ITEM_POSITIO
 from cluster_core.cypher.logical.analysis import children, is_volatile, operators_of
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.list_parts import ListParts
 from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
 from cluster_core.cypher.logical.walks import walks_of
 from cluster_core.cypher.logical.write_order import write_groups
@@ -71,7 +73,8 @@ def add_row_positions(
     is_consumed = info.order.wants_positions and bool(query.columns)
     if is_consumed or (query.writes and (info.writes > 1 or info.procedures)):
         dependencies = Dependencies(query, info, known, for_write_order=True)
-        tracer = _Tracer(info, dependencies, unsorted, _unwound(operators_of(query), set()))
+        unwound = _unwound(operators_of(query), set())
+        tracer = _Tracer(info, dependencies, unsorted, unwound, ListParts(unsorted))
         if position := tracer.trace_query(query, is_consumed=is_consumed):
             info.position_slot = position.index
 
@@ -84,6 +87,7 @@ class _Tracer:
     dependencies: Dependencies
     unsorted: UnsortedLists
     unwound: set[int]
+    parts: ListParts
     item_positions: dict[int, Expression] = field(default_factory=dict)
     """For a list that is collected and ``unwound``, the positions of the rows of its items."""
     ids: set[int] = field(default_factory=set)
@@ -193,12 +197,13 @@ class _Tracer:
             self.is_sorted = True
 
     def _restore(self, unwind: Unwind, positions: Expression) -> None:
-        """Unwind a collected list together with the positions of its items."""
+        """Unwind a list together with the positions of its items."""
         sequence, index = self._input_number(), Slot(self.info.slot(Kind.INTEGER))
-        size = Call("coalesce", [Call("size", [unwind.source]), Constant(0)])
+        source, positions = self._computed_once(unwind.source), self._computed_once(positions)
+        size = Call("coalesce", [Call("size", [source]), Constant(0)])
         self.clauses += (
             Unwind(Call("range", [Constant(0), Binary("-", size, Constant(1))]), index.index),
-            Projection([(unwind.slot, tree.Subscript(unwind.source, index))]),
+            Projection([(unwind.slot, tree.Subscript(source, index))]),
         )
         within = Call("coalesce", [tree.Subscript(positions, index), _list(0, index)])
         self._move_to(_joined(self.position, _list(sequence, 0), within))
@@ -231,7 +236,7 @@ class _Tracer:
             projection.aggregates.append((slot, Call(name, list(arguments), distinct)))
             return Slot(slot)
 
-        lists = self.item_positions
+        lists, self.parts = self.item_positions, ListParts(self.unsorted)
         self.item_positions = {
             slot: aggregated("min", lists[slot]) for slot, _ in projection.values if slot in lists
         }
@@ -269,11 +274,14 @@ class _Tracer:
                 self.ids.add(slot)
             if positions := self._positions_of(value):
                 self.item_positions[slot] = positions
+            self.parts.assign(slot, value)
 
     def _positions_of(self, value: Expression) -> Expression | None:
         if isinstance(value, tree.Parameter) and value.name in self.info.order.positioned:
             return tree.Property(tree.Parameter(POSITION), value.name)
-        return self.item_positions.get(value.index) if isinstance(value, Slot) else None
+        if isinstance(value, Slot):
+            return self.item_positions.get(value.index)
+        return self.parts.positions_of(value)
 
     def _pass_positions(self, parameters: tree.MapOf) -> None:
         entries = zip(parameters.keys, map(self._positions_of, parameters.values), strict=True)
@@ -283,6 +291,12 @@ class _Tracer:
             parameters.values = [*parameters.values, tree.MapOf([*known], [*known.values()])]
 
     # New operators
+
+    def _computed_once(self, value: Expression) -> Expression:
+        if isinstance(value, Slot | tree.Parameter | tree.Property):
+            return value
+        self.clauses.append(Projection([(slot := self.info.slot(), value)]))
+        return Slot(slot)
 
     def _input_number(self) -> Expression:
         return self._number() if self.clauses else Constant(0)

@@ -1,27 +1,31 @@
 """Unsorted lists: finds the lists that are collected from matches which nothing has ordered.
 
 The order of their items depends on CIDs, so ``UNWIND`` leaves them tied (``row_positions.py``).
-A list stays unsorted in a container, in the parameters of dynamic Cypher, and when it is filtered,
-mapped or sliced. Any other list counts as ordered. That is the safe default: the order that a list
-happens to have always gives a valid result.
+A list stays unsorted in a container, in the parameters of dynamic Cypher, when it is filtered,
+mapped or sliced, and in a function that does not order its items (``list_functions.py``). Any other
+list counts as ordered. That is the safe default: the order that a list happens to have always gives
+a valid result.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, Projection, Query
 from cluster_core.cypher.list_paths import ITEM, ITSELF, NO_LISTS, ListPaths, of_container, of_entry
+from cluster_core.cypher.logical.list_functions import (
+    FLATTENING,
+    SELECTING,
+    as_access,
+    joined_lists,
+)
 from cluster_core.cypher.logical.walks import has_anchored_walk
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot
 
 __all__ = ["UnsortedLists"]
-
-_KEEPING_ITEMS: Final = ("coalesce", "reverse", "tail", "apoc.coll.toset")
 
 
 class UnsortedLists:
@@ -30,11 +34,16 @@ class UnsortedLists:
     def __init__(self, query: Query, parameters: ListPaths) -> None:
         self._parameters = parameters
         self._slots: dict[int, ListPaths] = {}
+        self._collected: set[int] = set()
+        """The slots of the lists that are still as they were collected."""
         self.result = self._of_query(query)
         """Those in the statement's rows, as a list of maps."""
 
     def __contains__(self, value: Expression) -> bool:
         return () in self._of(value)
+
+    def has_unsorted_items(self, value: Expression) -> bool:
+        return (ITEM,) in self._of(value)
 
     def _of_query(self, query: Query) -> ListPaths:
         is_ordered = len(query.branches) > 1 and not query.distinct
@@ -70,23 +79,29 @@ class UnsortedLists:
     def _project(self, projection: Projection, *, is_ordered: bool) -> bool:
         for slot, call in projection.aggregates:
             if call.name == "collect":
-                self._assign(slot, _of_list(self._of(call.arguments[0]), is_ordered=is_ordered))
+                self._assign(slot, self._of_items(call.arguments[0], is_ordered=is_ordered))
+                self._collected.add(slot)
         for slot, value in (*projection.computed, *projection.results):
             self._assign(slot, self._of(value))
+            if self._is_collected(value):
+                self._collected.add(slot)
         is_one_row = bool(projection.aggregates) and not projection.values
         return not is_one_row and (is_ordered or bool(projection.order))
+
+    def _is_collected(self, value: Expression) -> bool:
+        return isinstance(value, Slot) and value.index in self._collected
 
     def _assign(self, slot: int, paths: ListPaths) -> None:
         """A column of a ``UNION`` is assigned in each branch."""
         self._slots[slot] = self._slots.get(slot, paths) & paths
 
     def _of(self, value: Expression | None) -> ListPaths:
-        match value:
+        match value := value and as_access(value):
             case Slot(slot):
                 return self._slots.get(slot, NO_LISTS)
             case tree.Parameter(name):
                 return of_entry(name, self._parameters)
-            case tree.Property(subject, key) | tree.Subscript(subject, tree.Constant(str(key))):
+            case tree.Property(subject, key):
                 return of_entry(key, self._of(subject))
             case tree.Subscript(subject) | Call("head" | "last", [subject]):
                 return of_entry(ITEM, self._of(subject))
@@ -102,15 +117,48 @@ class UnsortedLists:
         match value:
             case tree.Slice(source) | tree.Comprehension(_, source, _, None):
                 return self._of(source)
-            case Call(name, arguments) if name in _KEEPING_ITEMS:
-                return self._of_any(arguments)
             case tree.Comprehension(_, source, _, result):
-                return _of_list(self._of(result), is_ordered=source not in self)
+                return self._of_items(result, is_ordered=source not in self)
             case Nested("COLLECT" | "FIRST", query):
                 is_ordered = () not in self._of_query(query)
                 item = self._of_any(map(Slot, query.columns.values()))
                 return item if value.kind == "FIRST" else _of_list(item, is_ordered=is_ordered)
+        if joined := [part for part in joined_lists(value) if not _is_empty(part)]:
+            return self._of(joined[0]) if len(joined) == 1 else NO_LISTS  # see list_parts.py
+        return self._of_call(value) if isinstance(value, Call) else NO_LISTS
+
+    def _of_call(self, call: Call) -> ListPaths:
+        match call.name, call.arguments:
+            case "coalesce", choices:
+                return self._of_any(choices)
+            case name, [source, *_] if name in SELECTING:
+                return self._of(source)
+            case name, [source, *_] if name in FLATTENING:
+                is_tied = source in self and self.has_unsorted_items(source)
+                return ITSELF if is_tied else NO_LISTS
+        return self._of_regrouped(call)
+
+    def _of_regrouped(self, call: Call) -> ListPaths:
+        match call.name, call.arguments:
+            case "apoc.coll.frequencies", [source]:
+                return ITSELF & self._of(source)
+            case "apoc.coll.partition", [source, _]:
+                return _of_list(self._of(source), is_ordered=source not in self)
+            case "apoc.coll.zip", [first, second]:
+                # A list that is zipped with its own tail gives pairs of neighbours.
+                are_aligned = self._is_collected(first) and self._is_collected(second)
+                is_tied = first in self or second in self
+                is_chain = first in self and second in self and not are_aligned
+                return ITSELF if is_tied and not is_chain else NO_LISTS
+            case "apoc.map.groupbymulti", [source, _]:
+                return of_container(ITEM, self._of(source))
         return NO_LISTS
+
+    def _of_items(self, item: Expression | None, *, is_ordered: bool) -> ListPaths:
+        """Return the paths of a list of ``item``. A single item such as ``[n]`` has no order."""
+        is_single = isinstance(item, tree.ListOf) and len(item.items) == 1 and not is_ordered
+        paths = self._of(item) | (ITSELF if is_single else NO_LISTS)
+        return _of_list(paths, is_ordered=is_ordered)
 
     def _of_any(self, choices: Iterable[Expression | None]) -> ListPaths:
         """Return what holds for all choices, without stand-ins such as ``[]`` and ``[null]``."""
@@ -123,6 +171,10 @@ class UnsortedLists:
 
 def _of_list(item: ListPaths, *, is_ordered: bool) -> ListPaths:
     return of_container(ITEM, item) | (NO_LISTS if is_ordered else ITSELF)
+
+
+def _is_empty(value: Expression) -> bool:
+    return value in (tree.ListOf([]), tree.ListOf([tree.Constant(None)]))
 
 
 def _is_stand_in(value: Expression | None) -> bool:

@@ -46,6 +46,11 @@ _LENGTH_BITS: Final = 4
 _TOKENS_PER_ITEM: Final = 3.4
 """A sign, a number and a comma, and an allowance for the rounding of the length."""
 _WITHOUT_LITERALS: Final = (tree.Variable, tree.Property, tree.Call)
+_WITH_A_PLACE: Final = (
+    *("apoc.map.get", "apoc.map.mget", "apoc.map.values"),
+    *("apoc.coll.insert", "apoc.coll.insertall", "coll.insert"),
+)
+"""The order of writes depends on their key or index (``logical/list_functions.py``)."""
 
 
 class _Literal(NamedTuple):
@@ -207,5 +212,7 @@ def _in_values(values: Iterable[Expression], key: str = "") -> _Candidates:
                 yield value, ""
             case tree.Call("range") | tree.Binary(_, tree.Call()):
                 pass  # the planner reads these bounds, and the n of `length(path) + n`
+            case tree.Call(name, [subject, _, *rest]) if name in _WITH_A_PLACE:
+                yield from _in_values([subject, *rest])
             case tree.ListOf() | tree.MapOf() | tree.Call() | tree.Binary("+" | "-"):
                 yield from _in_values(value.parts())

@@ -12,7 +12,7 @@ from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
-from cluster_core.cypher.logical.operators import Frozen, Prefilter
+from cluster_core.cypher.logical.operators import Frozen, PartPositions, Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
@@ -24,6 +24,7 @@ from cluster_core.cypher.runtime.expressions.closures import (
     reader_of,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.part_positions import PositionsInParts
 from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
 from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
 
@@ -56,6 +57,9 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return builder.statement.nested(expression, builder)
         case Frozen(value):
             return evaluators.ElementCopies(evaluator_of(value, builder))
+        case PartPositions(items, lists, are_unsorted):
+            sources = evaluator_of(items, builder), evaluator_of(lists, builder)
+            return PositionsInParts(*sources, are_unsorted)
         case Prefilter(condition):
             return evaluators.Tolerant(evaluator_of(condition, builder))
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():

@@ -10,10 +10,12 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.cypher.binder.queries import bind_statement
-from cluster_core.cypher.functions import positions
+from cluster_core.cypher.functions import FUNCTIONS, positions
+from cluster_core.cypher.logical import list_functions as lists
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.values import Kind
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed
@@ -31,9 +33,29 @@ LISTED = f"UNWIND range(1, 99) AS i {LOOKUP}"
 AGAIN = "WITH collect(p) AS parents UNWIND parents AS p MATCH (p)-[:T]->(c)"
 YIELDED = "YIELD value WITH value.p AS p, value.c AS c"
 MARK = "SET p.v = 1 SET c.v = 2"
+IDS = f"{HOP} WITH collect(p.i) AS ids"
+SORTED_IDS = f"{HOP} WITH * ORDER BY p.i WITH collect(p.i) AS ids"
+KEEPING_ORDER = [
+    *(f"apoc.coll.{name}(ids, [99])" for name in ("subtract", "removeAll", "union", "unionAll")),
+    "apoc.coll.disjunction([], ids)",
+    "apoc.coll.intersection(ids, range(99, 1, -1))",
+    "apoc.coll.duplicates(ids + ids)",
+    "apoc.coll.dropDuplicateNeighbors(apoc.convert.toSet(ids))",
+    "apoc.coll.insert(ids, 0, 99)",
+    "apoc.coll.flatten([k IN ids | [k]])",
+    "apoc.coll.flatten(apoc.coll.partition(ids, 5))",
+    "apoc.coll.flatten([[ids]], true)",
+    "[pair IN apoc.coll.zip(ids, range(1, 99)) | pair[0]]",
+    "[entry IN apoc.coll.frequencies(ids) | entry.item]",
+    "apoc.map.get({k: ids + [99]}, 'k')",
+    "toIntegerList(toStringList(ids))",
+    "coll.distinct(coll.flatten([ids]))",
+]
 
 TIED = [
     HOP,
+    *(f"{IDS} UNWIND {items} AS i {LOOKUP}" for items in KEEPING_ORDER),
+    f"{HOP} WITH collect([p.i]) AS lists UNWIND apoc.coll.flatten(lists) AS i {LOOKUP}",
     f"{HOP} WITH * ORDER BY p.same",
     f"{HOP} WITH * ORDER BY p",
     f"{HOP} WITH *, elementId(p) AS id ORDER BY id",
@@ -60,6 +82,10 @@ TIED = [
 ]
 ORDERED = [
     LISTED,
+    *(f"{SORTED_IDS} UNWIND {items} AS i {LOOKUP}" for items in KEEPING_ORDER),
+    f"{IDS} UNWIND apoc.coll.intersection(range(1, 99), ids) AS i {LOOKUP}",
+    f"{IDS} WITH {{k: ids + [], sorted: coll.sort(ids)}} AS map UNWIND map.sorted AS i {LOOKUP}",
+    f"{HOP} WITH collect(range(1, 99)) AS lists UNWIND apoc.coll.flatten(lists) AS i {LOOKUP}",
     f"{LISTED} MATCH (n:N) WHERE n.i < 3 {AGAIN}",
     f"UNWIND range(-3, 99) AS i OPTIONAL {LOOKUP} {AGAIN}",
     f"{HOP} MATCH (n:N) WHERE n.i < 3 WITH * ORDER BY p.i {AGAIN}",
@@ -162,6 +188,46 @@ async def test_among_ordered_rows_the_later_row_wins(node, rows):
 
 
 @pytest.mark.parametrize(
+    "items",
+    [
+        "low + high",
+        "apoc.coll.union(low, high)",
+        "[k IN apoc.coll.toSet(low + high + low) WHERE k > 0 | k + 0]",
+        "apoc.coll.flatten([low, high])",
+        "apoc.coll.insertAll(high, 0, low)",
+    ],
+)
+@pytest.mark.parametrize("unwind", ["UNWIND @ AS i", "WITH @ AS l, count(*) AS n UNWIND l AS i"])
+async def test_joined_lists_are_ordered_and_the_items_of_each_tied(node, items, unwind):
+    halves = (
+        "collect(CASE WHEN p.i < 6 THEN p.i END) AS low, collect(CASE WHEN p.i > 5 THEN p.i END)"
+    )
+    rows = f"{HOP} WITH {halves} AS high {unwind.replace('@', items)} {LOOKUP}"
+    await run_on_new_chain(node, f"{rows} {MARK}", 12)
+    assert await value_of(node, VALUES) == [1, 2, 2, 2, 2, 1, 2, 2, 2, 2, 2, 2]
+
+
+@pytest.mark.parametrize(
+    "pairs", ["apoc.coll.pairsMin(nodes)", "apoc.coll.zip(nodes[..-1], tail(nodes))"]
+)
+async def test_neighbours_in_an_unsorted_list_form_a_chain_with_one_end(node, pairs):
+    rows = f"MATCH (n:N) WITH collect(n) AS nodes UNWIND {pairs} AS pair"
+    await run_on_new_chain(node, f"{rows} WITH pair[0] AS p, pair[1] AS c {MARK}", 12)
+    assert sorted(await value_of(node, VALUES)) == [1] * 11 + [2]
+
+
+async def test_each_function_from_lists_to_a_list_says_where_its_order_comes_from():
+    tables = (lists.SELECTING, lists.JOINING, lists.FLATTENING, lists.REGROUPING, lists.ORDERING)
+    assert sorted(name for table in tables for name in table) == sorted(
+        name
+        for name, function in FUNCTIONS.items()
+        if (function.gives is not Kind.ANY or name == "nullif")
+        and function.gives & Kind.LIST
+        and any(taken & Kind.LIST for taken in function.takes)
+    )
+
+
+@pytest.mark.parametrize(
     "statement",
     [
         "CALL apoc.periodic.iterate('@ RETURN p, c', '#', {})",
@@ -258,7 +324,7 @@ async def test_the_neighbours_in_any_list_have_one_last(node, sort, pairs):
 
 
 async def test_a_list_with_too_many_positions_keeps_its_own_order(node, monkeypatch):
-    monkeypatch.setattr(positions, "_ITEMS_MAX", 3)
+    monkeypatch.setattr(positions, "POSITIONED_ITEMS_MAX", 3)
     await run_on_new_chain(node, f"{LISTED} MATCH (n:N) WHERE n.i < 3 {AGAIN} {MARK}", 6)
     assert await value_of(node, VALUES) == [1] * 5 + [2]
 
