@@ -1,6 +1,7 @@
 """Notifications: warnings and advice about a statement that has succeeded.
 
-Codes, GQL statuses, severities and categories are those of Neo4j, because tools match them.
+Where Neo4j has such a notification, the code, GQL status, severity and category are Neo4j's,
+because tools match them.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ MistakeKind = Literal[
     "shadowed variable",
     "optional procedure",
     "optional subquery",
+    "pattern after a call",
+    "unordered writes",
 ]
 
 _SUBJECT_CHARACTERS_MAX: Final = 1_000
@@ -73,6 +76,8 @@ class Mistake(NamedTuple):
     start: int
     kind: MistakeKind
     subject: str = ""
+    unless_equal: tuple[str, ...] = ()
+    """Parameters or lifted literals. If they have one value, there is no mistake."""
 
 
 class Review(NamedTuple):
@@ -86,6 +91,10 @@ class Review(NamedTuple):
     """After ``EXPLAIN``, which runs without them: the offset of each parameter."""
     type_parameters: Mapping[str, int] = {}
     """The offset of each relationship pattern with ``:$($name)``, by that name."""
+    conditional: tuple[Mistake, ...] = ()
+    """Those with an ``unless_equal``."""
+    literals: Mapping[str, object] = {}
+    """The values of the text's lifted literals."""
 
     def of_parameters(self, text: str, given: Mapping[str, object]) -> tuple[Notification, ...]:
         """Return the notifications that depend on the ``given`` parameters."""
@@ -94,6 +103,9 @@ class Review(NamedTuple):
             for name, start in self.type_parameters.items()
             if isinstance(types := given.get(name), list) and any(it != types[0] for it in types)
         ]
+        for mistake in self.conditional:
+            first, second = (self.literals.get(it, given.get(it)) for it in mistake.unless_equal)
+            mistakes += [mistake] if first is None or first != second else []
         if missing := [name for name in self.parameters if name not in given]:
             start = self.parameters[missing[0]]
             mistakes.append(Mistake(start, "missing parameters", ", ".join(missing)))
@@ -107,7 +119,8 @@ class Review(NamedTuple):
         )
         names = {name: offset_of(at) for name, at in self.names.items()}
         types = {name: offset_of(at) for name, at in self.type_parameters.items()}
-        return Review(notifications, names, type_parameters=types)
+        conditional = tuple(it._replace(start=offset_of(it.start)) for it in self.conditional)
+        return Review(notifications, names, type_parameters=types, conditional=conditional)
 
 
 NOTHING_TO_REVIEW: Final = Review((), {})
@@ -207,6 +220,34 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         "INFORMATION",
         "GENERIC",
         "The subquery returns no columns, so the call keeps every row anyway.",
+    ),
+    "pattern after a call": _Advice(
+        _kind(
+            "OrderDependentResult",
+            "A pattern may miss what a procedure writes for later rows.",
+            "03000",
+            "info: order-dependent result",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "{}, and runs row by row: it finds only what the calls for its own row and earlier rows "
+        "have written. To let it find all, collect the rows between the two clauses, as in "
+        "`WITH collect({{node: node, row: row}}) AS done UNWIND done AS entry`. That has the same "
+        "result on any database.",
+    ),
+    "unordered writes": _Advice(
+        _kind(
+            "OrderDependentResult",
+            "Two clauses write the same property or label over rows without an order.",
+            "03000",
+            "info: order-dependent result",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "{} may write the same element in different rows, which have no order. Here the later "
+        "clause wins, and in Neo4j the row that it happens to read later. For the same result on "
+        "any database, sort the rows by a unique key before both clauses, with "
+        "`WITH * ORDER BY …`, or make two statements of them.",
     ),
 }
 _UNKNOWN: Final[dict[NameKind, _Kind]] = {

@@ -90,7 +90,10 @@ def answer_of(result) -> Answer:
 def _is_comparable(status) -> bool:
     """Neo4j never forgets a label, type or key, so its warnings about them depend on earlier cases.
 
-    They are compared only for names that contain "absent", which no case may create.
+    They are compared only for names that contain "absent", which no case may create. Neo4j has
+    no advice about order, and ``test_order_advice.py`` tests Kotoba's.
     """
     code = status.get("neo4j_code", "")
+    if code.endswith(".OrderDependentResult"):
+        return False
     return "absent" in status["description"].lower() if ".Unknown" in code else bool(code)

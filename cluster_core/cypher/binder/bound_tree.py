@@ -151,6 +151,8 @@ class GroupMember(NamedTuple):
 @dataclass(slots=True)
 class _Clause:
     group: GroupMember | None = field(default=None, compare=False, repr=False, kw_only=True)
+    start: int = field(default=0, compare=False, repr=False, kw_only=True)
+    """The offset in the text, if the clause is written there as a pattern, a write or a call."""
 
 
 @dataclass(slots=True)

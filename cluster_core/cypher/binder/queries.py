@@ -115,6 +115,7 @@ class _Branch:
                 self.clauses += bind_search(clause, clause.search, self.scope)
             elif not isinstance(clause, tree.Finish):
                 self.clauses.append(self._clause(clause))
+                self.clauses[-1].start = clause.start
         if not isinstance(clauses[-1], tree.Part | tree.When):
             self._conclude(clauses)
 

@@ -69,9 +69,10 @@ def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
     mistakes = sorted({*info.mistakes, *unsatisfiable_types(parts)})[:MISTAKES_MAX]
     mistakes += [Mistake(start, "cartesian product") for start in starts[:PRODUCTS_MAX]]
     return Review(
-        tuple(notification_of(mistake, text) for mistake in mistakes),
+        tuple(notification_of(mistake, text) for mistake in mistakes if not mistake.unless_equal),
         dict(islice(names.expected(), NAMES_MAX)),
         type_parameters=dict(islice(type_parameters(parts).items(), MISTAKES_MAX)),
+        conditional=tuple(mistake for mistake in mistakes if mistake.unless_equal),
     )
 
 

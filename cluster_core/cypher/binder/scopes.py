@@ -81,7 +81,7 @@ class StatementInfo:
     unwound_variables: int = 0
     """The variables that the branches of unions after ``NEXT`` declare again."""
     mistakes: list[Mistake] = field(default_factory=list)
-    """Those that only the scopes and signatures show. ``review.py`` reports them."""
+    """Those that only the scopes, signatures and plan show. ``review.py`` reports them."""
     depth: int = 0
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)

@@ -88,12 +88,12 @@ class PreparedQuery:
         self.runs_algorithm = any(called.name.startswith(_ALGORITHMS) for called in info.procedures)
         self.columns = tuple(bound.columns)
         calls = () if mode == "explain" else info.calls
-        self.review = review(query, info, text)
         starts_with_only_write = bound.writes and self._starts_with_only_write()
         self.node_usage = node_usage(bound, info)
         as_written = bool(info.graphs or info.procedures), info.summarizes, info.merges
 
         self.general.rewrite(Assumptions(), limits)
+        self.review = review(query, info, text)._replace(literals=self.lifted)
         self.variants = None if self.general.folder is None else Variants(bind, limits)
         self.traits = Traits(*as_written, info.uses_positions, info.unsorted_result)
         self.access: Access = "write" if bound.writes and mode != "explain" else "read"
@@ -120,7 +120,8 @@ class PreparedQuery:
         program = copy(self)
         program.literals, program.lifted = literals, literals.parameters(self.sites)
         program.size += literals.characters(self.sites) // LIFTED_DIVISOR
-        program.review = self.review.moved(literals.text, program.own_offset)
+        moved = self.review.moved(literals.text, program.own_offset)
+        program.review = moved._replace(literals=program.lifted)
         return program
 
     def own_offset(self, offset: int) -> int:

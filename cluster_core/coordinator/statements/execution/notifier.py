@@ -71,7 +71,7 @@ class Notifier:
         """Return ``result`` with notifications. ``may_search`` if it sees the stored graph."""
         review = statement.program.review
         found, names = review.notifications, review.names
-        if review.parameters or review.type_parameters:
+        if review.parameters or review.type_parameters or review.conditional:
             found += review.of_parameters(statement.text, statement.parameters)
         if not self._known.issuperset(names) and may_search and _is_plain_read(result):
             absent = await self._absent([name for name in names if name not in self._known])
