@@ -96,7 +96,7 @@ def _parser() -> argparse.ArgumentParser:
     option("--merges", type=int, default=100, help="statements that merge repeated keys")
     option("--compiled", type=int, default=40, help="small reads, repeated until they are compiled")
     option("--schedules", type=int, default=150, help="schedules of two or three clients")
-    option("--workloads", type=int, default=45, help="statements and batches whose cost counts")
+    option("--workloads", type=int, default=108, help="statements and batches, half of them large")
     option("--roles", type=int, default=50, help="role scripts whose effect is compared")
     option("--only", default="", metavar="REGEX", help="select by topic, as in 'schedules: scan'")
     option("--cache", type=Path, default=CACHE, help="folder of Neo4j's answers")

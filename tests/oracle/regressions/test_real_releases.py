@@ -80,11 +80,16 @@ def test_the_tester_sees_who_waits(tmp_path):
                 "CPU time: JSON batch",
             ],
         ),
+        (
+            "0.8.0",
+            ["--workloads=8", "--only", "^schedules: an unrelated write|a join after a procedure"],
+            ["waits: an unrelated write", "CPU time: a join after a procedure, 2000 items"],
+        ),
     ],
 )
 def test_the_regressions_of_a_release_are_found(release, options, kinds, tmp_path, capsys):
     try:
-        assert main(["--subject", release, "--schedules=50", f"--cache={tmp_path}", *options]) == 1
+        assert main(["--subject", release, "--schedules=60", f"--cache={tmp_path}", *options]) == 1
     except Neo4jMissing as error:
         missing("maven", str(error))
     except CommitMissing as error:

@@ -44,6 +44,8 @@ RELEASES: Final = {
 _WITHOUT_PLUGINS: Final = {"0.6.0", "0.5.0"}
 _GRAPHS: Final = 3
 """The equal graphs on which each case that may write runs at least."""
+_COST_RELEASES: Final = 2
+"""With the last release alone, a cost that it has introduced could return unnoticed."""
 _COST_PARTITIONS: Final = 8
 """So many that most operations with two keys span partitions."""
 
@@ -64,7 +66,7 @@ def examine(
         for trial in chain(
             cases and _case_trials(cases, recording, releases, subject),
             schedules and _schedule_trials(schedules, recording, releases, subject),
-            workloads and _workload_trials(workloads, releases[0], subject),
+            workloads and _workload_trials(workloads, releases[:_COST_RELEASES], subject),
         ):
             findings.examine(trial)
     return findings
@@ -119,12 +121,15 @@ def _schedule_trials(
 
 
 def _workload_trials(
-    workloads: Sequence[Workload], release: str, subject: str | None
+    workloads: Sequence[Workload], releases: Sequence[str], subject: str | None
 ) -> Iterator[Trial]:
-    with _meter(release) as before, _meter(subject) as after:
+    with ExitStack() as stack:
+        meters = {name: stack.enter_context(_meter(name)) for name in (*releases, subject)}
         for workload in by_graph(workloads, "Kotoba", "workloads"):
-            runs = (_repeated(measure, workload) for measure in (before, after))
-            yield Trial(release, *runs, partial(cost_rules.judge, workload), first_runs=2)
+            runs = {name: _repeated(measure, workload) for name, measure in meters.items()}
+            judge = partial(cost_rules.judge, workload)
+            for release, shared in zip(releases, tee(runs[subject], len(releases)), strict=True):
+                yield Trial(release, runs[release], shared, judge, first_runs=2)
 
 
 @contextmanager
