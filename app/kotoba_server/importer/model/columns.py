@@ -1,6 +1,6 @@
 """Header fields: the role of a column, and the type of its values.
 
-A field is ``name:type``, as in ``neo4j-admin import``; docs/use/csv.md lists the forms::
+A field is ``name:type``, as in ``neo4j-admin import``; docs/reference/import.md lists the forms::
 
     personId:ID(person)  name  age:int  tags:string[]  :LABEL
     :START_ID(person)  :END_ID(person)  since:int  :TYPE
