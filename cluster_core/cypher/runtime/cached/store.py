@@ -153,6 +153,7 @@ class CachedStore:
     delete = _forwarded(Store.delete)
     counters = _forwarded(Store.counters)
     has_changes = _forwarded(Store.has_changes)
+    watch_changes = _forwarded(Store.watch_changes)
 
     start_batch = _forwarded(Store.start_batch)
     renew = _forwarded(Store.renew)

@@ -246,7 +246,7 @@ def test_exactly_the_listed_procedures_have_opted_in():
             SnapshotReader,
             RestrictedReader,
             """release_memory speculate abandon_speculation end_speculation refresh advance
-            prolong point read_through stands make_lasting suspend
+            prolong point read_through stands make_lasting suspend for_procedure
             indexes_on ranks peek_owners unfiltered_entities unfiltered_adjacent""",
         ),
         (
