@@ -117,9 +117,13 @@ class WriteOverlay:
     def forget(self) -> None:
         """Drop all that is cached of the snapshot, which is about to be replaced."""
         self._scanned, self._sought, self._owners, self._paired = {}, {}, {}, {}
-        self._counted = {}
+        self.forget_counts()
         self._weigh_cached(-self._cached_weight)
         self._adjacency.clear()
+
+    def forget_counts(self) -> None:
+        """A later statement must count again, because it may also have to lock what it counts."""
+        self._counted = {}
 
     def _weigh_cached(self, weight: int) -> None:
         self._cached_weight += weight
