@@ -231,9 +231,10 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         "INFORMATION",
         "GENERIC",
         "{}, and runs row by row: it finds only what the calls for its own row and earlier rows "
-        "have written. To let it find all, collect the rows between the two clauses, as in "
-        "`WITH collect({{node: node, row: row}}) AS done UNWIND done AS entry`. That has the same "
-        "result on any database.",
+        "have written. To let it find all, collect the rows between the two clauses, with each "
+        "variable that you still need: `WITH collect({{node: node, row: row}}) AS done UNWIND done "
+        "AS entry WITH entry.node AS node, entry.row AS row`. That has the same result on any "
+        "database.",
     ),
     "unordered writes": _Advice(
         _kind(
@@ -244,10 +245,10 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         ),
         "INFORMATION",
         "GENERIC",
-        "{} may write the same element in different rows, which have no order. Here the later "
-        "clause wins, and in Neo4j the row that it happens to read later. For the same result on "
-        "any database, sort the rows by a unique key before both clauses, with "
-        "`WITH * ORDER BY …`, or make two statements of them.",
+        "{} may write the same element in different rows, which have no order. Which write wins "
+        "then depends on the database. For the same result on any, put `WITH * ORDER BY …` before "
+        "both, with a unique property by which the row that should win comes last. Or make two "
+        "statements of them, and end with the one that should win.",
     ),
 }
 _UNKNOWN: Final[dict[NameKind, _Kind]] = {

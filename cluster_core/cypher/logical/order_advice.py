@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from itertools import combinations, islice
+from itertools import chain, combinations, islice
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -39,7 +39,7 @@ from cluster_core.cypher.logical.walks import has_anchored_walk
 from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
 
 __all__ = ["patterns_after_calls", "unordered_writes"]
@@ -50,11 +50,15 @@ _CHANGES_MAX: Final = 64
 
 def patterns_after_calls(query: Query, info: StatementInfo) -> Iterator[Mistake]:
     """Yield the first pattern of each call loop that may find what the loop's calls write."""
-    loops = [*_call_loops(operators_of(query))] if info.procedures else []
-    dependencies = Dependencies(query, info) if loops else None
-    for loop in loops:
-        assert dependencies is not None
-        yield from islice(_patterns_in(loop, dependencies, info), 1)
+    clauses = operators_of(query)
+    if info.procedures and (loops := [*_call_loops(clauses)]):
+        dependencies, labels = Dependencies(query, info), dict[int, list[str]]()
+        for part in chain.from_iterable(map(parts_of, clauses)):
+            labels |= _labels_in(part.graph) if isinstance(part, Match | Merge) else {}
+        for loop in loops:
+            for call, pattern in islice(_patterns_in(loop, dependencies, labels), 1):
+                named = f"`{_pattern(pattern, info)}` follows `CALL {call.procedure.name}`"
+                yield Mistake(pattern.start or call.start, "pattern after a call", named)
 
 
 def _call_loops(clauses: Iterable[Clause]) -> Iterator[Clause]:
@@ -66,18 +70,21 @@ def _call_loops(clauses: Iterable[Clause]) -> Iterator[Clause]:
 
 
 def _patterns_in(
-    loop: Clause, dependencies: Dependencies, info: StatementInfo
-) -> Iterator[Mistake]:
+    loop: Clause, dependencies: Dependencies, labels: dict[int, list[str]]
+) -> Iterator[tuple[CallProcedure, Match | Merge]]:
+    """``labels`` has those of each node variable. Adding one of them again changes nothing."""
     calls: list[CallProcedure] = []
     for part in parts_of(loop):
         if isinstance(part, CallProcedure) and writes(part):
             calls.append(part)
         elif isinstance(part, Match | Merge):
-            reads = dependencies.of_clause(Match(part.graph))
             for call in calls:
-                if effects_of(call).is_seen_by(reads):
-                    clauses = f"`{_pattern(part, info)}` follows `CALL {call.procedure.name}`"
-                    yield Mistake(part.start or call.start, "pattern after a call", clauses)
+                seen = dependencies.of_clause(Match(part.graph))
+                match call.procedure.name, call.arguments:
+                    case "apoc.create.addLabels", [Slot(node), _]:
+                        seen.reads -= {("label", name) for name in labels.get(node, ())}
+                if effects_of(call).is_seen_by(seen):
+                    yield call, part
 
 
 def _pattern(clause: Match | Merge, info: StatementInfo) -> str:
@@ -88,8 +95,10 @@ def _pattern(clause: Match | Merge, info: StatementInfo) -> str:
     for node in graph.nodes:
         if node in graph.declares and (node in labels or not graph.links):
             return f"{keyword} ({':'.join([info.names[node], *labels.get(node, ())])})"
-    types = (link.types for link in graph.links)
-    return f"{keyword} ()-[{''.join(f':{name}' for name in next(types, None) or ())}]-()"
+    for link in graph.links:
+        types = ":" + "|".join(link.types) if link.types else ""
+        return f"{keyword} ({info.names[link.left]})-[{types}]-({info.names[link.right]})"
+    return keyword
 
 
 def _labels_in(graph: Graph) -> dict[int, list[str]]:
@@ -104,8 +113,11 @@ def _labels_in(graph: Graph) -> dict[int, list[str]]:
 def unordered_writes(
     query: Query, info: StatementInfo, known: Assumptions, unsorted: UnsortedLists
 ) -> Iterator[Mistake]:
-    """Yield the first two clauses of each write group that tied rows may reach an element by."""
-    if query.writes and info.writes > 1:
+    """Yield the first two changes of each write group by which tied rows may reach one element.
+
+    A lone ``SET`` or ``FOREACH`` with several changes counts as a group.
+    """
+    if query.writes and info.graphs:
         dependencies = Dependencies(query, info, known, for_write_order=True)
         for branch in query.branches:
             yield from _TiedRows(info, dependencies, unsorted).examine(branch)
@@ -129,11 +141,14 @@ class _TiedRows:
     def examine(self, clauses: list[Clause]) -> Iterator[Mistake]:
         groups = [*write_groups(clauses, self.dependencies)]
         grouped = {id(clause) for group in groups for clause in group}
+        lone = (it for it in clauses if isinstance(it, Update | Foreach) and id(it) not in grouped)
+        groups += ([clause] for clause in lone)
+        grouped.update(id(group[0]) for group in groups)
         tied: dict[int, list[_Write]] = {}
         for clause in clauses:
             if isinstance(clause, CallSubquery):
                 for branch in clause.query.branches:
-                    inner = replace(self, varying=set())
+                    inner = replace(self, varying={*self.varying})
                     yield from inner.examine(branch)
                     self.varying |= inner.varying
             self._follow(clause)
@@ -155,7 +170,7 @@ class _TiedRows:
                     self._derive(graph.declares, graph.conditions)
                 elif not has_anchored_walk(graph):
                     self.varying |= graph.declares - self._keyed(graph)
-            case Unwind(source, slot) if source in self.unsorted:
+            case Unwind(source, slot) | Foreach(source, slot) if source in self.unsorted:
                 self.varying.add(slot)
             case Unwind(source, slot) | Foreach(source, slot):
                 self._derive([slot], [source])
@@ -168,8 +183,19 @@ class _TiedRows:
                     self._derive([slot], [value])
 
     def _derive(self, slots: Iterable[int], values: Iterable[Expression]) -> None:
-        if any(slots_of(value) & self.varying for value in values):
+        if any(map(self._varies, chain.from_iterable(value.walk() for value in values))):
             self.varying.update(slots)
+
+    def _varies(self, part: Expression) -> bool:
+        """The item at a place of an unsorted list is as arbitrary as the next of tied rows."""
+        match part:
+            case Slot(slot):
+                return slot in self.varying
+            case tree.Subscript(items, index) if not isinstance(index, Constant):
+                return items in self.unsorted
+            case tree.Call("apoc.coll.pairs" | "apoc.coll.pairsmin" | "apoc.coll.zip", [items, *_]):
+                return items in self.unsorted
+        return False
 
     def _keyed(self, graph: Graph) -> set[int]:
         """Return the nodes that are found by a value which tied rows share."""
@@ -191,7 +217,7 @@ class _TiedRows:
                     yield _Write(clause, change, change.subject.index)
 
     def _may_collide(self, first: _Write, second: _Write) -> bool:
-        if first.clause is second.clause or first.slot == second.slot:
+        if first.slot == second.slot:
             return False
         labels = [set(self.labels.get(write.slot, ())) for write in (first, second)]
         if all(labels) and labels[0].isdisjoint(labels[1]):
@@ -200,13 +226,17 @@ class _TiedRows:
         return one.overwrites(other) and not _has_same_effect(first, second)
 
     def _name(self, write: _Write) -> str:
-        variable = self.info.names[write.slot]
+        variable, operator = self.info.names[write.slot], "+="
         match write.change:
             case SetLabels(_, labels, present):
                 return f"{'SET' if present else 'REMOVE'} {':'.join([variable, *labels])}"
             case SetProperty(_, Constant(str(key)), value):
                 return f"{'REMOVE' if value == Constant(None) else 'SET'} {variable}.{key}"
-        return f"SET {variable}"
+            case SetProperty():
+                return f"SET {variable}[…]"
+            case SetProperties(replace=True):
+                operator = "="
+        return f"SET {variable} {operator} …"
 
 
 def _has_same_effect(first: _Write, second: _Write) -> bool:

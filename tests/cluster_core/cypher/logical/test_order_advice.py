@@ -22,6 +22,7 @@ FIND = "MATCH (other:Page {id: row.next})"
 LINK = "MERGE (node)-[:LINKS]->(other)"
 AFTER_MERGE = "`MATCH (other:Page)` follows `CALL apoc.merge.node`"
 HOP = "MATCH (a:Step)-[:NEXT]->(b)"
+STEPS = "MATCH (s:Step) WITH collect(s) AS all"
 MARK = "SET a.last = false SET b.last = true"
 MARKED = "SET a.last = false §SET b.last = true"
 BOTH = "`SET a.last` and `SET b.last`"
@@ -34,17 +35,21 @@ DEPENDENT = {
     f"CALL () {{ {MERGE} §{FIND} {LINK} }}": AFTER_MERGE,
     f"{MERGE} §MERGE (other:Page {{id: row.next}})": AFTER_MERGE.replace("MATCH", "MERGE"),
     f"{HOP} CALL apoc.create.relationship(a, 'R', {{}}, b) YIELD rel §MATCH (b)-[:R]-() FINISH": (
-        "`MATCH ()-[:R]-()` follows `CALL apoc.create.relationship`"
+        "`MATCH (b)-[:R]-()` follows `CALL apoc.create.relationship`"
     ),
     f"{HOP} {MARKED}": BOTH,
     f"{HOP} WHERE a.id > 3 {MARKED}": BOTH,
     f"CALL () {{ {HOP} {MARKED} }}": BOTH,
     f"UNWIND [1, 2] AS round {HOP} {MARKED}": BOTH,
-    f"MATCH (s:Step) WITH collect(s) AS all UNWIND all AS a MATCH (a)-->(b) {MARKED}": BOTH,
+    f"{STEPS} UNWIND all AS a MATCH (a)-->(b) {MARKED}": BOTH,
+    f"{HOP} CALL (a, b) {{ {MARKED} }}": BOTH,
+    f"{HOP} §SET a.last = false, b.last = true": BOTH,
+    f"{STEPS} UNWIND range(1, 5) AS i WITH all[i - 1] AS a, all[i] AS b {MARKED}": BOTH,
+    f"{STEPS} UNWIND apoc.coll.pairsMin(all) AS p WITH p[0] AS a, p[1] AS b {MARKED}": BOTH,
     f"{HOP} SET b:Last §REMOVE a:Last": "`SET b:Last` and `REMOVE a:Last`",
     f"{HOP} SET a.v = 'old' §SET b.v = 'new'": "`SET a.v` and `SET b.v`",
     f"{HOP} SET a.v = $one §SET b.v = $two": "`SET a.v` and `SET b.v`",
-    f"{HOP} REMOVE a.v §FOREACH (n IN [b] | SET n += {{v: 1}})": "`REMOVE a.v` and `SET n`",
+    f"{HOP} REMOVE a.v §FOREACH (n IN [b] | SET n += {{v: 1}})": "`REMOVE a.v` and `SET n += …`",
 }
 """Statements with a mark at the position of the notification, and the clauses that it names."""
 INDEPENDENT = [
@@ -53,6 +58,9 @@ INDEPENDENT = [
     f"{MERGE} UNWIND [row.next] AS key MATCH (other:Page {{id: key}}) {LINK}",
     f"{MERGE} SET node.seen = true",
     f"MERGE (other:Document) WITH other {COMPUTED} {LINK}",
+    """UNWIND $rows AS row MERGE (e:Node {id: row.id}) WITH e, row
+        CALL apoc.create.addLabels(e, [row.label]) YIELD node
+        MERGE (c:Node {id: row.next}) MERGE (e)<-[:MENTIONS]-(c)""",
     "CALL apoc.merge.node(['Page'], {id: 1}) YIELD node MATCH (other:Page) RETURN other",
     f"{HOP} WITH * ORDER BY a.id {MARK}",
     f"{HOP} WITH * LIMIT 1 {MARK}",
@@ -110,6 +118,6 @@ async def test_the_advised_rewrite_finds_the_nodes_of_later_rows(server):
     await rows_of(server, "MATCH (n) DETACH DELETE n")
     (found,) = await advice_on(server, f"EXPLAIN {MERGE} {FIND} {LINK}")
     advised = re.search(r"`(WITH collect.*?)`", found.description)[1]
-    rewritten = f"{MERGE} {advised} WITH entry.node AS node, entry.row AS row {FIND} {LINK}"
+    rewritten = f"{MERGE} {advised} {FIND} {LINK}"
     assert await advice_on(server, rewritten) == []
     assert await value_of(server, "MATCH ()-[r:LINKS]->() RETURN count(r)") == len(ROWS)
