@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
@@ -36,6 +37,7 @@ class Outcome(NamedTuple):
 
 @contextmanager
 def connected(url: str) -> Iterator[Database]:
+    logging.getLogger("neo4j.notifications").setLevel(logging.CRITICAL)
     with (
         raw_structures(),
         GraphDatabase.driver(url, auth=None, telemetry_disabled=True) as driver,

@@ -78,6 +78,10 @@ class ListParts:
         match value:
             case Slot(slot):
                 return self._parts.get(slot)
+            case Call("reverse", [source]) if parts := self._of(source):
+                return parts._replace(
+                    lists=tuple(Call("reverse", [it]) for it in parts.lists[::-1])
+                )
             case Call(name, [source, *_]) if name in FLATTENING:
                 are_unsorted = self.unsorted.has_unsorted_items(source)
                 is_nested = are_unsorted or source in self.unsorted

@@ -6,7 +6,6 @@ change the verdict.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -96,6 +95,5 @@ def _lacking(entry: Entry, inputs: Sequence[Entry]) -> list[str]:
 
 @contextmanager
 def _runner(commit: str | None) -> Iterator[Runner]:
-    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
     with kotoba_server(commit) as (url, _), connected(url) as database:
         yield Runner(database)

@@ -6,7 +6,6 @@ If a result differs, ``python -m tests.oracle.pinned --only <topic>`` shows thos
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 
 import pytest
@@ -55,8 +54,7 @@ def differences(entries, url):
 @pytest.mark.parametrize(
     "part", [0, *(pytest.param(part, marks=pytest.mark.full) for part in range(1, SAMPLED))]
 )
-async def test_statements_return_and_store_what_is_pinned(entries, part, caplog):
-    caplog.set_level(logging.CRITICAL, "neo4j")
+async def test_statements_return_and_store_what_is_pinned(entries, part):
     async with serving(keys=False) as (cluster, _):
         url = f"bolt://{cluster.bolt_addresses()[0]}"
         assert await asyncio.to_thread(differences, entries[part::SAMPLED], url) == []

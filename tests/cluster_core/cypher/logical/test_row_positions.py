@@ -194,6 +194,8 @@ async def test_among_ordered_rows_the_later_row_wins(node, rows):
         "apoc.coll.union(low, high)",
         "[k IN apoc.coll.toSet(low + high + low) WHERE k > 0 | k + 0]",
         "apoc.coll.flatten([low, high])",
+        "reverse(high + low)",
+        "apoc.coll.toSet(reverse(low + high + low))",
         "apoc.coll.insertAll(high, 0, low)",
     ],
 )
