@@ -45,6 +45,17 @@ def test_the_systemd_unit_uses_only_valid_settings() -> None:
     assert {*SETTINGS, *in_unit} <= known
 
 
+def test_the_advised_settings_are_valid_and_the_same_for_systemd_and_the_chart() -> None:
+    """Those that are commented out count too."""
+    systemd = (ROOT / "systemd/production.env").read_text()
+    advised = dict(re.findall(r"(?m)^#?KOTOBA_(\w+)=(.*)", systemd))
+    NodeSettings(**{name.lower(): value for name, value in advised.items()})
+    chart = (ROOT / "helm/production.yaml").read_text()
+    of_chart = dict(re.findall(r"KOTOBA_(\w+): (.*)", chart))
+    of_chart["PARTITION_COUNT"] = re.search(r"partitionCount: (.*)", chart)[1]
+    assert advised == of_chart | {"BACKUP_TARGETS": "/var/backups"}
+
+
 @pytest.mark.parametrize(
     ("file", "setting", "pre_stop_s"),
     [

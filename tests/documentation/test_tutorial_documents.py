@@ -39,7 +39,10 @@ def test_the_checklist_ends_with_a_backup_of_a_write_over_tls(tmp_path: Path) ->
     *set_up, backup, verify, issues = commands
     (program,) = blocks_of(CHECKLIST, "py")
     (tmp_path / "program.py").write_text(program)
-    with machine(tmp_path, partition_count=4, backup_targets=target) as shell:
+    advised = (ROOT / "systemd/production.env").read_text()
+    (tmp_path / "production.env").write_text(advised.replace("/var/backups", str(target)))
+    with machine(tmp_path) as shell:
+        shell.do("set -a; . ./production.env; set +a")
         shell.do(make_key)
         for start in PRINTED_COMMAND.findall(shell.do(certs))[:-1]:
             shell.run(f"{start} &")

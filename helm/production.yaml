@@ -1,0 +1,18 @@
+# The choices that the manual advises for a new cluster: helm install … --values helm/production.yaml
+# values.yaml describes every value.
+
+# The partitions of the database neo4j, which are fixed when the cluster is created. Twelve suit up to
+# six servers; beyond that, take twice the number of servers. The default of 64 costs more CPU.
+partitionCount: 12
+
+service:
+  # Drivers stay at the address in their URL, instead of being sent to pods that they may not reach.
+  routing: dialled
+
+env:
+  # A user who may read only a part of the graph keeps its grants to write, as in Neo4j.
+  KOTOBA_NEO4J_BEHAVIOURS: restricted-writes
+  # For a program that does not retry its transactions, as with Spring or an object mapper.
+  # KOTOBA_ISOLATION: read-committed
+  # For a program whose locks protect work outside the database. By default, a writer preempts an idle holder.
+  # KOTOBA_LOCK_WAITS: hold
