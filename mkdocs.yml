@@ -88,6 +88,7 @@ nav:
       - reference/import.md
       - reference/export.md
       - reference/bolt.md
+      - reference/cypher.md
       - reference/plans.md
       - reference/search.md
       - reference/algorithms.md
