@@ -85,6 +85,7 @@ nav:
       - configuration.md
       - reference/limits.md
       - reference/consistency.md
+      - reference/locks.md
       - reference/import.md
       - reference/export.md
       - reference/bolt.md
