@@ -90,6 +90,7 @@ nav:
       - reference/export.md
       - reference/bolt.md
       - reference/cypher.md
+      - reference/procedures.md
       - reference/plans.md
       - reference/search.md
       - reference/algorithms.md

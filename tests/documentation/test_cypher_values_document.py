@@ -14,7 +14,7 @@ from tests.documents import ROOT
 from tests.tck.notation import canonical, read
 
 TEXT: Final = (ROOT / "docs/use/cypher-functions.md").read_text()
-PROCEDURES_TEXT: Final = (ROOT / "docs/use/procedures.md").read_text()
+PROCEDURES_TEXT: Final = (ROOT / "docs/reference/procedures.md").read_text()
 
 
 def test_every_function_is_documented() -> None:
