@@ -1,4 +1,4 @@
-"""The commonly used functions of Neo4j's APOC library (``docs/use/procedures.md``)."""
+"""The commonly used functions of Neo4j's APOC library (``docs/reference/procedures.md``)."""
 
 from __future__ import annotations
 
