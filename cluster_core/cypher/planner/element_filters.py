@@ -68,6 +68,8 @@ class WrittenNode(NamedTuple):
     read_hops: Callable[[], Collection[tuple[str, bool]] | None]
     """Returns the types of its relationships that were read, each with True if it is outgoing.
     None stands for all."""
+    is_read: bool = True
+    """If False, it matters only if it begins to pass. Otherwise its relationships decide."""
 
     @property
     def is_update(self) -> bool:
@@ -199,7 +201,7 @@ class ElementFilters:
             version is not None and test.admits(version) and self._accepts(test, version, run)
             for version in (node.before, node.after)
         )
-        if not (passed or passes):
+        if not ((passed or passes) if node.is_read else (passes and not passed)):
             return False
         if not test.hops:
             return test.may_start_at(node)

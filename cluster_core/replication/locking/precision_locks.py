@@ -117,6 +117,8 @@ class NodeCandidate(NamedTuple):
     """The labels of each search or lookup that finds it, before or after the write."""
     read_hops: Callable[[], Hops | None]
     """Returns its edges that the transaction has read from either end, or None if unknown."""
+    is_read: bool = True
+    """False if it is tested only as the end of an edge that is written, or has passed."""
 
 
 class _Edge(NamedTuple):
@@ -243,11 +245,13 @@ class PrecisionMatcher:
         if self._lock.statements is None or self._compile_filter is None:
             return touched[0] if touched else None
         halves = self._halves_read(writes)
-        touched += (key for key in self._next_to(halves, writes) if state.record(key))
+        beside = [key for key in self._next_to(halves, writes) if state.record(key)]
+        unread = set(map(keys.entity_id, beside)).difference(key[-ID_BYTES:] for key in touched)
+        touched += beside
         touched += (key for key in halves if self._lock.shares_edges or _is_out(key))
         if touched:
             write = _Write(writes, state, self._partitions)
-            if (candidates := self._candidates(touched, write)) is None:
+            if (candidates := self._candidates(touched, unread, write)) is None:
                 return touched[0]
             if self._details and self._details.is_unfiltered(touched, candidates, write):
                 return touched[0]
@@ -276,7 +280,9 @@ class PrecisionMatcher:
         if len(self._passed) < PASSED_MAX:
             self._passed.update(map(keys.entity_id, halves), (key[-ID_BYTES:] for key in halves))
 
-    def _candidates(self, touched: list[bytes], write: _Write) -> list[Candidate] | None:
+    def _candidates(
+        self, touched: list[bytes], unread: set[EntityId], write: _Write
+    ) -> list[Candidate] | None:
         """Return the entities behind the ``touched`` keys, or None if they cannot be tested."""
         by_id = {key[-ID_BYTES:]: key for key in touched}
         if len(by_id) > CANDIDATES_MAX:
@@ -290,7 +296,8 @@ class PrecisionMatcher:
                     edge = _Edge(entity, label, id_of(ends[0]), id_of(ends[1]))
                     candidates += self._source_half(edge, before, after, write)
                 elif before or after:
-                    candidates.append(self._node(entity, before, after, write))
+                    node = self._node(entity, before, after, write)
+                    candidates.append(node._replace(is_read=entity not in unread))
             elif self._is_target_half(key, write):
                 is_after = bool(write.halves[key])
                 candidate = self._edge(_edge_of(key), b"", write, is_after=is_after)

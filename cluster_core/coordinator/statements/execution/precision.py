@@ -200,7 +200,12 @@ def _written(candidate: Candidate) -> WrittenNode | WrittenRelationship:
         for record in (candidate.before, candidate.after)
     )
     return WrittenNode(
-        before, after, candidate.is_isolated, candidate.searches, candidate.read_hops
+        before,
+        after,
+        candidate.is_isolated,
+        candidate.searches,
+        candidate.read_hops,
+        candidate.is_read,
     )
 
 

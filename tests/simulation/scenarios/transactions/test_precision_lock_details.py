@@ -139,6 +139,18 @@ def test_an_update_waits_that_makes_a_passed_edge_match(link):
     check([([BY_AUTHOR(link), UPDATE], update, [POST(link, "eve")], 3)])
 
 
+def test_an_end_that_was_not_read_may_change_with_an_edge_that_does_not_match():
+    stars = (
+        "UNWIND range(1, 240) AS id CREATE (:Fan {id: id})-[:RATED {stars: id}]->(:Film {id: id})"
+    )
+    read = "MATCH ()-[r:RATED]->() WHERE r.stars % 100 = 4 SET r.seen = true"
+    delete = "MATCH (f:Film {{id: {}}}) DETACH DELETE f".format
+    rate = (
+        "MATCH (f:Fan {id: 9}), (m:Film {id: 10}) CREATE (f)-[:RATED {stars: 1}]->(m) SET m.n = 1"
+    )
+    check([([read], delete(4), [*map(delete, (3, 8, 13)), rate])], stars)
+
+
 def test_a_write_waits_that_matches_only_with_the_holders_changes():
     renamed = "MATCH (m:Message {id: 0}) SET m.author = 'u7'"
     linked = f"{ORDER}, (u:User {{id: 20}}) CREATE (o)-[:BY]->(u)"
