@@ -11,7 +11,8 @@ An unsorted list of lists, flattened      Those of one list are ordered. The lis
 ========================================  =====================================================
 
 The part of an item is found by its value (``runtime/expressions/part_positions.py``), so such a
-list may also pass through a filter or a function that selects items.
+list may also pass through a filter or a function that selects items. The parts are forgotten at an
+aggregation, and in a slice with an end: there, each of many rows would pay for the whole list.
 """
 
 from __future__ import annotations
@@ -58,15 +59,21 @@ class ListParts:
     def assign(self, slot: int, value: Expression) -> None:
         self._values[slot], self._parts[slot] = self._resolved(value), self._of(value)
 
+    def include(self, inner: ListParts) -> None:
+        """Take over the slots of a subquery, which its rows keep."""
+        self._values |= inner._values
+        self._parts |= inner._parts
+
     def positions_of(self, value: Expression) -> Expression | None:
         """Return a list with the position of each item, if ``value`` is ordered in part."""
-        match value:
-            case tree.Comprehension(source=source) if not _is_call(source, REGROUPING):
-                value = replace(value, result=None)  # the parts have the items before their mapping
-        if value in self.unsorted or (parts := self._of(value)) is None or is_volatile(value):
+        if value in self.unsorted or (parts := self._of(value)) is None:
             return None
+        match self._resolved(value):
+            case tree.Comprehension(source=source) as mapped if not _is_call(source, REGROUPING):
+                value = replace(mapped, result=None)  # the parts have the unmapped items
         lists = reduce(partial(tree.Binary, "+"), parts.lists)
-        return PartPositions(value, lists, parts.are_unsorted)
+        positions = PartPositions(value, lists, parts.are_unsorted)
+        return None if is_volatile(positions) else positions
 
     def _of(self, value: Expression) -> _Parts | None:
         if value in self.unsorted:
@@ -92,7 +99,7 @@ class ListParts:
         """Return the list whose items ``value`` has, in their order."""
         match value:
             case (
-                tree.Slice(source)
+                tree.Slice(source, _, None)
                 | tree.Comprehension(source=source)
                 | Call("coalesce", [source, ListOf()])
                 | Call("apoc.coll.frequencies", [source])

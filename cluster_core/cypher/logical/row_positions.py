@@ -53,6 +53,7 @@ from cluster_core.cypher.logical.analysis import children, is_volatile, operator
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.list_parts import ListParts
+from cluster_core.cypher.logical.operators import PartPositions
 from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
 from cluster_core.cypher.logical.walks import walks_of
 from cluster_core.cypher.logical.write_order import write_groups
@@ -109,6 +110,7 @@ class _Tracer:
             branch[:] = tracer.clauses
         if len(tracers) == 1 and query.columns:
             self.item_positions |= tracers[0].item_positions
+            self.parts.include(tracers[0].parts)
             self.is_sorted = tracers[0].is_sorted
         if not is_consumed or (len(tracers) == 1 and tracers[0].position is None):
             return None
@@ -145,7 +147,7 @@ class _Tracer:
         match clause:
             case Projection():
                 self._projection(clause, follows_write=follows_write)
-            case Unwind(source) if positions := self._positions_of(source):
+            case Unwind(source) if positions := self._positions_to_unwind(source):
                 self._restore(clause, positions)
             case Unwind(source) if source not in self.unsorted:
                 self._sequence(clause)
@@ -199,7 +201,9 @@ class _Tracer:
     def _restore(self, unwind: Unwind, positions: Expression) -> None:
         """Unwind a list together with the positions of its items."""
         sequence, index = self._input_number(), Slot(self.info.slot(Kind.INTEGER))
-        source, positions = self._computed_once(unwind.source), self._computed_once(positions)
+        source = unwind.source
+        if isinstance(positions, PartPositions):  # ``+`` makes a list of any other value
+            source, positions = map(self._computed, (Binary("+", ListOf([]), source), positions))
         size = Call("coalesce", [Call("size", [source]), Constant(0)])
         self.clauses += (
             Unwind(Call("range", [Constant(0), Binary("-", size, Constant(1))]), index.index),
@@ -279,12 +283,14 @@ class _Tracer:
     def _positions_of(self, value: Expression) -> Expression | None:
         if isinstance(value, tree.Parameter) and value.name in self.info.order.positioned:
             return tree.Property(tree.Parameter(POSITION), value.name)
-        if isinstance(value, Slot):
-            return self.item_positions.get(value.index)
-        return self.parts.positions_of(value)
+        return self.item_positions.get(value.index) if isinstance(value, Slot) else None
+
+    def _positions_to_unwind(self, value: Expression) -> Expression | None:
+        return self._positions_of(value) or self.parts.positions_of(value)
 
     def _pass_positions(self, parameters: tree.MapOf) -> None:
-        entries = zip(parameters.keys, map(self._positions_of, parameters.values), strict=True)
+        found = map(self._positions_to_unwind, parameters.values)
+        entries = zip(parameters.keys, found, strict=True)
         if known := {name: positions for name, positions in entries if positions}:
             self.info.uses_positions = True
             parameters.keys = [*parameters.keys, POSITION]
@@ -292,9 +298,7 @@ class _Tracer:
 
     # New operators
 
-    def _computed_once(self, value: Expression) -> Expression:
-        if isinstance(value, Slot | tree.Parameter | tree.Property):
-            return value
+    def _computed(self, value: Expression) -> Expression:
         self.clauses.append(Projection([(slot := self.info.slot(), value)]))
         return Slot(slot)
 

@@ -134,8 +134,7 @@ class UnsortedLists:
             case name, [source, *_] if name in SELECTING:
                 return self._of(source)
             case name, [source, *_] if name in FLATTENING:
-                is_tied = source in self and self.has_unsorted_items(source)
-                return ITSELF if is_tied else NO_LISTS
+                return ITSELF if self._of(source) >= {(), (ITEM,)} else NO_LISTS
         return self._of_regrouped(call)
 
     def _of_regrouped(self, call: Call) -> ListPaths:
@@ -143,13 +142,13 @@ class UnsortedLists:
             case "apoc.coll.frequencies", [source]:
                 return ITSELF & self._of(source)
             case "apoc.coll.partition", [source, _]:
-                return _of_list(self._of(source), is_ordered=source not in self)
+                paths = self._of(source)
+                return _of_list(paths, is_ordered=() not in paths)
             case "apoc.coll.zip", [first, second]:
                 # A list that is zipped with its own tail gives pairs of neighbours.
                 are_aligned = self._is_collected(first) and self._is_collected(second)
-                is_tied = first in self or second in self
-                is_chain = first in self and second in self and not are_aligned
-                return ITSELF if is_tied and not is_chain else NO_LISTS
+                unsorted = (first in self) + (second in self)
+                return ITSELF if unsorted == 1 or (unsorted and are_aligned) else NO_LISTS
             case "apoc.map.groupbymulti", [source, _]:
                 return of_container(ITEM, self._of(source))
         return NO_LISTS

@@ -12,6 +12,7 @@ from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.values import Datum
+from cluster_core.errors import TooLarge
 
 __all__ = ["PositionsInParts"]
 
@@ -25,8 +26,14 @@ class PositionsInParts(Evaluator):
     are_unsorted: bool
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        lists = zip(*[await it.column(run, rows) for it in (self.items, self.parts)], strict=True)
-        return [await self._positions(run, items, parts) for items, parts in lists]
+        """Its operands are evaluated a second time, perhaps after writes, so no error counts."""
+        passing = run.passing_bytes
+        try:
+            operands = [await it.outcomes(run, rows) for it in (self.items, self.parts)]
+            return [await self._positions(run, *pair) for pair in zip(*operands, strict=True)]
+        except TooLarge:
+            run.passing_bytes = passing
+            return [None] * len(rows)
 
     async def _positions(self, run: ExecutionContext, items: Datum, parts: Datum) -> Datum:
         if type(items) is not list or type(parts) is not list or len(items) > POSITIONED_ITEMS_MAX:

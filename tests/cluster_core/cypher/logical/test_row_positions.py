@@ -15,6 +15,7 @@ from cluster_core.cypher.logical import list_functions as lists
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.runtime.expressions.part_positions import PositionsInParts
 from cluster_core.cypher.values import Kind
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -199,7 +200,7 @@ async def test_among_ordered_rows_the_later_row_wins(node, rows):
         "apoc.coll.insertAll(high, 0, low)",
     ],
 )
-@pytest.mark.parametrize("unwind", ["UNWIND @ AS i", "WITH @ AS l, count(*) AS n UNWIND l AS i"])
+@pytest.mark.parametrize("unwind", ["UNWIND @ AS i", "WITH @ AS l UNWIND l AS i"])
 async def test_joined_lists_are_ordered_and_the_items_of_each_tied(node, items, unwind):
     halves = (
         "collect(CASE WHEN p.i < 6 THEN p.i END) AS low, collect(CASE WHEN p.i > 5 THEN p.i END)"
@@ -207,6 +208,34 @@ async def test_joined_lists_are_ordered_and_the_items_of_each_tied(node, items, 
     rows = f"{HOP} WITH {halves} AS high {unwind.replace('@', items)} {LOOKUP}"
     await run_on_new_chain(node, f"{rows} {MARK}", 12)
     assert await value_of(node, VALUES) == [1, 2, 2, 2, 2, 1, 2, 2, 2, 2, 2, 2]
+
+
+@pytest.mark.parametrize(
+    "clauses",
+    [
+        "WITH doomed, [d IN doomed | d.i] + [3] AS ids FOREACH (d IN doomed | DETACH DELETE d)",
+        "WITH doomed, [d IN doomed | 24 / d.i] + [3] AS ids FOREACH (d IN doomed | SET d.i = 0)",
+        "WITH CASE WHEN size(doomed) > 5 THEN doomed ELSE 1 END + 2 AS ids",
+    ],
+)
+async def test_finding_the_parts_of_a_list_never_fails(node, clauses):
+    doomed = "MATCH (d:N) WHERE d.i = 12 WITH collect(d) AS doomed"
+    rows = f"{doomed} {clauses} WITH ids UNWIND ids AS i {LOOKUP}"
+    await run_on_new_chain(node, f"{rows} {MARK}", 12)
+    assert await value_of(node, "MATCH (n:N {i: 3}) RETURN n.v") == 1
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "MATCH (n:N) WITH both, collect(n) AS nodes UNWIND both AS i",
+        "UNWIND range(0, 9) AS at UNWIND both[at..at + 2] AS i",
+    ],
+)
+async def test_no_row_pays_for_the_parts_of_a_list_that_it_does_not_unwind(node, rows, monkeypatch):
+    monkeypatch.delattr(PositionsInParts, "_positions")
+    await run_on_new_chain(node, f"{IDS} WITH ids + ids AS both {rows} {LOOKUP} {MARK}", 12)
+    assert await value_of(node, "MATCH (n:N) RETURN count(n.v)") == 12
 
 
 @pytest.mark.parametrize(
