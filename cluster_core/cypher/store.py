@@ -91,6 +91,8 @@ class Search(NamedTuple):
     of: Of
     labels: tuple[str, ...] = ()
     where: Where | None = None
+    is_tracked: bool = True
+    """If False, it stays out of the read set, and no result may depend on it alone."""
 
 
 class Links(NamedTuple):

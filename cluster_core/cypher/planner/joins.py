@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster_core.cypher.logical.early_reads import subject_of, with_reads
 from cluster_core.cypher.logical.operators import Prefilter
-from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Property, Slot
+from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf
 from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.conditions import Identified, JoinKey
 from cluster_core.cypher.planner.expressions import evaluator_of
@@ -17,7 +17,14 @@ from cluster_core.cypher.runtime.operators.joins import HashJoin, Key, UnionSeek
 from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.scans import ByCid, ByIdentity, ScanSpec
 
-__all__ = ["may_keep_table", "plan_hash_join", "plan_lookup", "plan_loop_scan", "plan_union"]
+__all__ = [
+    "as_seek_in_loop",
+    "may_keep_table",
+    "plan_hash_join",
+    "plan_lookup",
+    "plan_loop_scan",
+    "plan_union",
+]
 
 _PlanAccess = Callable[[Find], partial[Any]]
 
@@ -41,13 +48,26 @@ def may_keep_table(find: Find, builder: PlanBuilder) -> bool:
     statement = builder.statement
     if not statement.call_loops or statement.is_cached:
         return False
-    if find.how == "seek":
-        return find.by_index is None and any(compared.needs for compared in find.compared)
-    return not (find.searches_by_row or (find.by_index and find.by_index.unique))
+    is_keyed = find.how == "seek" or (find.by_index and find.by_index.unique)
+    return not (is_keyed or find.searches_by_row)
+
+
+def as_seek_in_loop(find: Find, builder: PlanBuilder) -> Find:
+    """Row by row, a seek of a list's items is prefetched, and reads less than a live table."""
+    if find.how == "hash" and find.link is None and may_keep_table(find, builder):
+        for compared in find.compared:
+            if compared.needs and compared.operator == "in" and compared.bound_of is None:
+                return find._replace(how="seek", compared=[compared], by_index=None, keys=())
+    return find
 
 
 def plan_loop_scan(
-    find: Find, builder: PlanBuilder, nested: partial[Any], spec_of: Callable[[Find], ScanSpec]
+    find: Find,
+    builder: PlanBuilder,
+    nested: partial[Any],
+    spec_of: Callable[[Find], ScanSpec],
+    *,
+    may_end_early: bool,
 ) -> partial[Any]:
     """The table depends only on its elements, since it notices no other change."""
     statement = builder.statement
@@ -58,7 +78,7 @@ def plan_loop_scan(
 
     varying = [it for it in find.compared if it.needs or reads_graph(it.value)]
     constant = [it for it in find.compared if not (it.needs or reads_graph(it.value))]
-    keys = [key for key in _keys_of(find) if not reads_graph(with_reads(key.own, blanked))]
+    keys = [key for key in find.keys if not reads_graph(with_reads(key.own, blanked))]
     return partial(
         LoopScan,
         find.slot,
@@ -67,19 +87,9 @@ def plan_loop_scan(
         spec_of(find._replace(compared=varying)) if varying else None,
         _hashed_sides(keys, builder) if keys else None,
         statement.slot(),
+        statement.estimates.count(find.of, find.labels) if may_end_early else None,
         order_tag=statement.order_tag(),
     )
-
-
-def _keys_of(find: Find) -> Sequence[JoinKey]:
-    """The seek of a ``MERGE`` has no join keys, but its equalities serve as such."""
-    if find.keys or find.how != "seek":
-        return find.keys
-    return [
-        JoinKey(Property(Slot(find.slot), it.property), it.value, None, it.needs, it.condition)
-        for it in find.compared
-        if it.operator == "eq" and it.value is not None and it.bound_of is None
-    ]
 
 
 def _hashed_sides(keys: Sequence[JoinKey], builder: PlanBuilder) -> tuple[Key, Key]:

@@ -20,6 +20,7 @@ from cluster_core.cypher.planner.access_paths import STORE_COSTS, Find
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.joins import (
+    as_seek_in_loop,
     may_keep_table,
     plan_hash_join,
     plan_lookup,
@@ -370,9 +371,11 @@ class GraphPlanner:
     def _access(self, find: Find) -> partial[Any]:
         if find.how == "union":
             return plan_union(find, self.builder, self._access)
-        if may_keep_table(find, self.builder):
-            nested = self._search(find._replace(how="seek" if find.how == "seek" else "scan"))
-            return plan_loop_scan(find, self.builder, nested, self._scan_spec)
+        if may_keep_table(find := as_seek_in_loop(find, self.builder), self.builder):
+            nested, is_limited = self._search(find._replace(how="scan")), self.demand.first
+            return plan_loop_scan(
+                find, self.builder, nested, self._scan_spec, may_end_early=is_limited is not None
+            )
         if find.how == "hash":
             return plan_hash_join(find, self.builder, self._search)
         return self._search(find)

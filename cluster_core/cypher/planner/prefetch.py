@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 
 from cluster_core.cypher.planner.plan_builder import Statement
 from cluster_core.cypher.runtime.operators import calls, expand, merge, rows, scans, updates
+from cluster_core.cypher.runtime.operators.joins import HashJoin
 from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.procedure_calls import ProcedureCall, ProcedureLookup
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
@@ -70,12 +71,14 @@ def _reads_of(
 
 
 def _as_prefetched(operator: Operator) -> Operator:
-    """A live table serves a prefetch only if it exists from the first row on."""
+    """A join is prefetched only if it has a live table from the first row on."""
     if operator.stage is not LoopScan:
         return operator
-    _, nested, _, row_spec, keys, *_ = _arguments(operator)
-    is_join = keys is not None and row_spec is None
-    return operator if is_join else replace(operator, stage=nested.func, open=nested)
+    _, nested, _, row_spec, keys, _, limited_size = _arguments(operator)
+    if keys is None:
+        return replace(operator, stage=nested.func, open=nested)
+    has_table = row_spec is None and limited_size is None
+    return operator if has_table else replace(operator, stage=HashJoin)
 
 
 def _branches(operator: Operator, hops: int) -> Sequence[Pipeline]:

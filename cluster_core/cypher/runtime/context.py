@@ -113,6 +113,8 @@ class ExecutionContext:
     """The piece of a fragment that is running."""
     has_unstable_page = False
     """The rows of a page were too many to put into a stable order."""
+    loop_rows = 0
+    """The most input rows that one of the running subplans which write has."""
     is_prefetching = False
     """Lookups must leave their results in the store's cache."""
     on_pause: Callable[[], Awaitable[None]] | None = None

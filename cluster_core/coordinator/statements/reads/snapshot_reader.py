@@ -419,7 +419,7 @@ class SnapshotReader:
         return (usage and tally_for(search, usage)) or ScanTally()
 
     async def _searching(self, search: Search) -> _StatementGather:
-        if self.read_tracker is not None:
+        if self.read_tracker is not None and search.is_tracked:
             self.read_tracker.search(KINDS[search.of], search.labels, search.where)
         return await self._reading()
 

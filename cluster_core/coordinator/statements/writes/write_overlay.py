@@ -30,6 +30,7 @@ from cluster_core.coordinator.statements.writes.elements import (
     identity_of,
     weight_of_all,
 )
+from cluster_core.coordinator.statements.writes.seek_directory import SeekDirectories
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.property_values import (
     are_short,
@@ -112,18 +113,22 @@ class WriteOverlay:
         self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
         self._adjacency = AdjacencyCache(snapshot_reader, elements.weigh)
+        self._directories = SeekDirectories(
+            snapshot_reader, limits.query_scanned_max, elements.weigh
+        )
         self._cached_weight = 0
 
     def forget(self) -> None:
         """Drop all that is cached of the snapshot, which is about to be replaced."""
         self._scanned, self._sought, self._owners, self._paired = {}, {}, {}, {}
-        self.forget_counts()
+        self.end_statement()
         self._weigh_cached(-self._cached_weight)
         self._adjacency.clear()
 
-    def forget_counts(self) -> None:
-        """A later statement must count again, because it may also have to lock what it counts."""
+    def end_statement(self) -> None:
+        """A later statement must search again, because it may also have to lock what it finds."""
         self._counted = {}
+        self._directories.clear()
 
     def _weigh_cached(self, weight: int) -> None:
         self._cached_weight += weight
@@ -379,7 +384,7 @@ class WriteOverlay:
             SEEK_VALUES_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
         )
         for some in map(dict, in_chunks(wanted.items(), size)):
-            async for page in self._candidates(labels, names, list(some.values()), unique):
+            async for page in self._candidates(labels, names, some, indexes):
                 matches = [
                     (key, vertex)
                     for vertex in page
@@ -416,10 +421,11 @@ class WriteOverlay:
         self,
         labels: tuple[str, ...],
         names: tuple[str, ...],
-        wanted: list[Sequence[Value]],
-        unique: IndexDefinition | None,
+        by_key: _Wanted,
+        indexes: list[IndexDefinition],
     ) -> AsyncGenerator[list[Vertex], None]:
-        if unique is not None:
+        wanted = list(by_key.values())
+        if (unique := _unique_among(indexes, names)) is not None:
             if names != unique.unique:
                 places = list(map(names.index, unique.unique))
                 wanted = [[one[place] for place in places] for one in wanted]
@@ -430,8 +436,12 @@ class WriteOverlay:
             Comparison(name, "in", cast("Value", [one[place] for one in wanted]))
             for place, name in enumerate(names)
         ]
-        async for page in self._snapshot_reader.pages(
-            Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX
+        search = Search("nodes", labels, AllOf(tuple(among)))
+        is_indexed = any(not index.unique and index.property in names for index in indexes)
+        async for page in (
+            self._snapshot_reader.pages(search, PAGE_MAX)
+            if is_indexed or not self._caches
+            else self._directories.candidates(search, names, list(by_key))
         ):
             yield cast("list[Vertex]", page)
 

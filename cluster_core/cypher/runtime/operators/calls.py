@@ -147,10 +147,13 @@ class ApplyWrites(OrderedStage):
     async def finish(self) -> Batches:
         self.restore_order()
         results: Rows = []
+        outer_rows = self.run.loop_rows
+        self.run.loop_rows = max(outer_rows, len(self.rows))
         with self.lending():
             for rows in batched(self.rows):
                 await self.run.load(row[slot] for slot in self.preloaded for row in rows)
                 results += await self.applied(rows)
+        self.run.loop_rows = outer_rows
         for batch in batched(results):
             yield batch
 

@@ -36,8 +36,8 @@ _Hashes: TypeAlias = Sequence[int] | None
 
 _REPEATED_ENTRIES_MIN: Final = 10_000
 """Reading so many entries again takes about 25 ms. A loop that reads fewer needs no table."""
-_WIDENED_ENTRIES_MAX: Final = 100_000
-"""A search by a row's values becomes a table of a larger label only to avoid the scan limit."""
+_DEEP_SHARE: Final = 4
+"""A scan that may end early is worth a table once it has read one in so many elements."""
 
 
 @dataclass(slots=True)
@@ -46,7 +46,8 @@ class _History:
 
     has_scanned: bool = False
     repeated_entries: int = 0
-    last_entries: int = 0
+    longest_entries: int = 0
+    """Those of the longest scan, whether or not it ran to its end."""
     table: _LiveTable | None = None
 
 
@@ -64,6 +65,8 @@ class LoopScan(CompositeAccess):
     """Those of the element and of the row."""
     history: int
     """Its key in ``run.subqueries``."""
+    limited_size: float | None
+    """The estimated number of elements, if ``EXISTS`` or a ``LIMIT`` may need only the first."""
 
     async def candidates(self, batch: Batch) -> AsyncGenerator[Batch, None]:
         run = self.run
@@ -81,26 +84,29 @@ class LoopScan(CompositeAccess):
                 yield output
 
     def _needs_table(self, history: _History) -> bool:
-        if self.keys is not None and self.row_spec is None:
-            return True  # the first row would compute every key anyway
-        if history.repeated_entries < _REPEATED_ENTRIES_MIN:
-            return False
-        left = self.run.limits.query_scanned_max - self.run.store.scanned
-        is_small = history.last_entries <= _WIDENED_ENTRIES_MAX
-        return is_small or self.row_spec is None or left < 2 * history.last_entries
+        """A table that holds or locks more than the scans would is built only to save the loop."""
+        run, has_repeated = self.run, history.repeated_entries >= _REPEATED_ENTRIES_MIN
+        if self.row_spec is not None:
+            projected = run.loop_rows * history.longest_entries
+            return has_repeated and run.store.scanned + projected > run.limits.query_scanned_max
+        if self.limited_size is not None:
+            size = max(self.limited_size, _REPEATED_ENTRIES_MIN)  # the estimate may be outdated
+            return has_repeated and _DEEP_SHARE * history.longest_entries >= size
+        return has_repeated or self.keys is not None  # the first row computes every key anyway
 
     async def _scan(self, batch: Batch, history: _History) -> AsyncGenerator[Batch, None]:
-        """A scan that a ``LIMIT`` ends is not counted, since the rest of it may be far larger."""
-        store, entries = self.run.store, 0
-        async with aclosing(self.through(self.nested, batch)) as outputs:
-            before = store.scanned
-            async for output in outputs:
-                entries += store.scanned - before
-                yield output
-                before = store.scanned
-        history.last_entries = entries = entries + store.scanned - before
-        history.repeated_entries += entries * history.has_scanned
+        store, entries, is_repeated = self.run.store, 0, history.has_scanned
         history.has_scanned = True
+        async with aclosing(self.through(self.nested, batch)) as outputs:
+            while True:
+                before = store.scanned
+                output = await anext(outputs, None)
+                entries += (read := store.scanned - before)
+                history.repeated_entries += read * is_repeated
+                history.longest_entries = max(history.longest_entries, entries)
+                if output is None:
+                    return
+                yield output
 
     async def _table_of(self, search: Search) -> _LiveTable:
         store = self.run.store

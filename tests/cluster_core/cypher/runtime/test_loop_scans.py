@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from random import Random
 
 import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.planner import patterns
+from cluster_core.coordinator.statements.writes import seek_directory
 from cluster_core.cypher.runtime.operators import loop_scans
-from tests.cluster_core.cypher.town import rows_of
+from cluster_core.errors import KotobaError
+from tests.cluster_core.cypher.town import resample, rows_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed
 
@@ -21,6 +23,7 @@ PEOPLE = """UNWIND range(0, $count - 1) AS id
     CREATE (p)-[:KNOWS {id: id, name: p.name}]->(p)"""
 MERGE = """UNWIND $rows AS row
     CALL apoc.merge.node(['Person'], {id: row.id}, {name: row.name, boss: row.boss}) YIELD node"""
+CREATE = "UNWIND $rows AS row CALL apoc.create.node(['Person'], row) YIELD node"
 DYNAMIC = """UNWIND $rows AS row
     CALL apoc.cypher.doIt(row.change + ' RETURN count(*)', {row: row}) YIELD value"""
 PERSON = "MATCH (p:Person {id: row.id})"
@@ -45,6 +48,8 @@ PATTERNS = [
     "MATCH (p:Person {name: row.boss})",
     "MATCH (p:Person) WHERE p.name STARTS WITH row.boss",
     "MATCH (p:Person {name: 'n1'})",
+    "MATCH (p:Person) WHERE p.name IN [row.boss, row.name]",
+    "MATCH (p:Person {name: 'n' + (value['count(*)'] + row.at) % 4})",
     "MATCH (p:Person)",
     "OPTIONAL MATCH (p:Person) WHERE toUpper(p.name) = toUpper(row.boss)",
     "MATCH ()-[p:KNOWS]->() WHERE toUpper(p.name) = toUpper(row.boss)",
@@ -55,7 +60,9 @@ PATTERNS = [
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=["any", "created"])
 async def server(request):
-    config = ClusterConfig(partition_count=2, limits=LimitConfig(row_order=request.param))
+    config = ClusterConfig(
+        partition_count=2, limits=LimitConfig(row_order=request.param, query_scanned_max=19_000)
+    )
     async with single_node(config) as running:
         running.row_order = request.param
         yield running
@@ -63,7 +70,9 @@ async def server(request):
 
 @pytest.fixture(autouse=True)
 def early_tables(monkeypatch):
-    monkeypatch.setattr(loop_scans, "_REPEATED_ENTRIES_MIN", 0)
+    monkeypatch.setattr(loop_scans, "_REPEATED_ENTRIES_MIN", 1)
+    monkeypatch.setattr(seek_directory, "_ENTRIES_MIN", 0)
+    monkeypatch.setattr(seek_directory, "_KEPT_WEIGHT_MAX", 100)  # only the smallest graphs fit
 
 
 async def reset(server, count, names):
@@ -80,11 +89,12 @@ async def test_a_table_finds_what_a_scan_for_each_row_finds(server, pattern, mon
         for at in range(30)
     ]
     results = []
-    for column in ("kept", "scanned"):  # two texts, so two plans
+    for keeps in (True, False):
+        monkeypatch.setattr(loop_scans.LoopScan, "_needs_table", lambda *_, keeps=keeps: keeps)
+        monkeypatch.setattr(seek_directory.SeekDirectories, "_has_paid", lambda *_, it=keeps: it)
         await reset(server, 12, 4)
-        text = f"{DYNAMIC} {pattern} RETURN row.at, p.id AS {column}"
+        text = f"{DYNAMIC} {pattern} RETURN row.at, p.id"
         results.append(sorted(await rows_of(server, text, rows=rows), key=repr))
-        monkeypatch.setattr(patterns, "may_keep_table", lambda *_: False)
     assert results[0] == results[1] != []
 
 
@@ -110,11 +120,36 @@ async def test_an_element_whose_key_fails_raises_its_error(server):
         PATTERNS[7],
         PATTERNS[-1],
         "MATCH (p:Person {name: node.boss})",
+        "MATCH (p:Person) WHERE p.name IN [node.boss, node.name]",
         "MERGE (p:Person {name: node.boss})",
     ],
 )
 async def test_the_label_is_not_scanned_for_each_row(server, clauses):
     await reset(server, 200, 200)
-    rows = [{"id": -at, "name": f"new{at}", "boss": f"n{at}"} for at in range(1, 51)]
+    rows = [{"id": -at, "name": f"new{at}", "boss": f"n{at}"} for at in range(1, 101)]
     result = await server.execute_cypher(f"{MERGE} {clauses} RETURN count(p)", {"rows": rows})
     assert 1 <= result.scanned / 200 < len(rows) / 5
+
+
+async def test_a_search_that_ends_early_reads_no_whole_label(server, monkeypatch):
+    monkeypatch.undo()
+    await reset(server, 2_000, 1)
+    await resample(server)
+    rows = [{"id": -at, "name": "new", "boss": "n0"} for at in range(1, 4)]
+    exists = f"{CREATE} WITH * WHERE EXISTS {{ {PATTERNS[0]} }} RETURN count(*)"
+    if server.row_order == "any":  # a read in the order of creation takes 2,000 at once
+        assert (await server.execute_cypher(exists, {"rows": rows})).scanned < 1_000
+    assert await rows_of(server, exists, rows=rows) == [[3]]
+
+
+@pytest.mark.parametrize(("name", "conflicts"), [("n20", True), ("unrelated", False)])
+async def test_a_seek_in_a_directory_conflicts_only_with_its_own_values(server, name, conflicts):
+    await reset(server, 50, 50)
+    rows = [{"id": -at, "name": f"new{at}", "boss": f"n{at}"} for at in range(1, 31)]
+    transaction = server.begin_cypher()
+    await transaction.run(
+        f"{CREATE} MATCH (p:Person {{name: node.boss}}) RETURN p.id", {"rows": rows}
+    )
+    await rows_of(server, "CREATE (:Person {name: $name})", name=name)
+    with pytest.raises(KotobaError) if conflicts else nullcontext():
+        await transaction.commit()

@@ -107,7 +107,7 @@ class StoreWrites(StoreReads):
     async def finish(self) -> Counters:
         """End a statement and count its changes. Raises StillConnected or a constraint's error."""
         self.changes.indexes.end_log()
-        self._overlay.forget_counts()
+        self._overlay.end_statement()
         if self._deletion is not None and (unlisted := await self._deletion.finish()):
             self._counters.add_lasting(Effects(relationships_deleted=unlisted))
         counters, self._counters = self._counters, Counters()

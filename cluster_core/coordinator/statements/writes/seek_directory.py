@@ -1,0 +1,107 @@
+"""Seek directories: a temporary index for a statement that seeks row by row without a real one.
+
+Each such seek scans its whole label. After a few, one more scan lists every node under the hash of
+its values. It keeps the records that fit into a few megabytes, and only the ids of the others.
+
+That scan is not in the read set. Each seek still records its own search, so the transaction
+conflicts with the same writes as if it had scanned.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable, Hashable
+from dataclasses import dataclass
+from typing import Final, TypeAlias, cast
+
+from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
+from cluster_core.common.types import EntityId, id_of
+from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.coordinator.statements.writes.elements import weight_of_all
+from cluster_core.cypher.property_values import values_key
+from cluster_core.cypher.store import Search
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.records import VERTEX
+from cluster_core.scan.task_context import PAUSE_AFTER
+
+__all__ = ["SeekDirectories"]
+
+_KEYS_MAX: Final = 8
+"""A seek of more keys is that of a batch, which shares its scan already."""
+_SCANS_MIN: Final = 4
+"""Decoding a whole label costs about as much as so many scans that match little."""
+_ENTRIES_MIN: Final = 10_000
+_NODES_MAX: Final = 200_000
+"""A larger label gets a directory only when the scan limit is near."""
+_KEPT_WEIGHT_MAX: Final = 100_000
+"""The weight up to which a statement's directories keep records: about 25 MB."""
+_RECORD_WEIGHT: Final = 2
+_LOADED_MAX: Final = 200
+"""So many of the largest records can be loaded together."""
+
+_Entries: TypeAlias = dict[int, list[Vertex | EntityId]]
+
+
+@dataclass(slots=True)
+class _Directory:
+    scans: int = 0
+    last_entries: int = 0
+    entries: _Entries | None = None
+
+
+class SeekDirectories:
+    """Those of one statement on one snapshot. ``weigh`` counts their memory, in elements."""
+
+    def __init__(
+        self, reader: SnapshotReader, scanned_max: int, weigh: Callable[[int], None]
+    ) -> None:
+        self._reader, self._scanned_max, self._weigh = reader, scanned_max, weigh
+        self._directories: dict[tuple[tuple[str, ...], ...], _Directory] = {}
+        self._weight = 0
+
+    def clear(self) -> None:
+        if self._directories:
+            self._weigh(-self._weight)
+            self._directories, self._weight = {}, 0
+
+    async def candidates(
+        self, search: Search, names: tuple[str, ...], keys: list[Hashable]
+    ) -> AsyncGenerator[list[Vertex], None]:
+        """Yield a superset of the matches of ``search``, which lists the values of ``keys``."""
+        reader, directory = self._reader, _Directory()
+        if len(keys) <= _KEYS_MAX and not reader.policy:  # hidden entries cost no scan budget
+            directory = self._directories.setdefault((search.labels, names), directory)
+        if directory.entries is None and self._has_paid(directory):
+            directory.entries = await self._build(search.labels, names)
+        if directory.entries is None:
+            before = reader.scanned
+            async for page in reader.pages(search, PAGE_MAX):
+                yield cast("list[Vertex]", page)
+            directory.scans, directory.last_entries = directory.scans + 1, reader.scanned - before
+            return
+        if reader.read_tracker is not None:
+            reader.read_tracker.search(VERTEX, search.labels, search.where)
+        codes = dict.fromkeys(map(hash, keys))
+        listed = [entry for code in codes for entry in directory.entries.get(code, ())]
+        for kept in in_chunks((it for it in listed if isinstance(it, Vertex)), PAGE_MAX):
+            yield kept
+        for ids in in_chunks((it for it in listed if isinstance(it, bytes)), _LOADED_MAX):
+            yield cast("list[Vertex]", [*filter(None, await reader.entities(VERTEX, ids, ids))])
+
+    def _has_paid(self, directory: _Directory) -> bool:
+        scans, entries = directory.scans, directory.last_entries
+        if scans < _SCANS_MIN or scans * entries < _ENTRIES_MIN:
+            return False
+        return entries <= _NODES_MAX or self._scanned_max - self._reader.scanned < 2 * entries
+
+    async def _build(self, labels: tuple[str, ...], names: tuple[str, ...]) -> _Entries:
+        entries: _Entries = {}
+        async for page in self._reader.pages(Search("nodes", labels, is_tracked=False), PAGE_MAX):
+            whole = _RECORD_WEIGHT * len(page) + await weight_of_all([it.properties for it in page])
+            keeps = self._weight + whole <= _KEPT_WEIGHT_MAX
+            self._weight += (weight := len(page) + whole * keeps)
+            self._weigh(weight)
+            async for some in in_slices(cast("list[Vertex]", page), PAUSE_AFTER):
+                for vertex in some:
+                    code = hash(values_key(vertex.properties, names))
+                    entries.setdefault(code, []).append(vertex if keeps else id_of(vertex.digest))
+        return entries
