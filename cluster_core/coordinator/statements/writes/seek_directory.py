@@ -29,7 +29,8 @@ _KEYS_MAX: Final = 8
 """A seek of more keys is that of a batch, which shares its scan already."""
 _SCANS_MIN: Final = 4
 """Decoding a whole label costs about as much as so many scans that match little."""
-_ENTRIES_MIN: Final = 10_000
+_FEW_NODES: Final = 20_000
+"""A label up to this size is cheap to decode, so half as many scans suffice."""
 _NODES_MAX: Final = 200_000
 """A larger label gets a directory only when the scan limit is near."""
 _KEPT_WEIGHT_MAX: Final = 100_000
@@ -89,7 +90,7 @@ class SeekDirectories:
 
     def _has_paid(self, directory: _Directory) -> bool:
         scans, entries = directory.scans, directory.last_entries
-        if scans < _SCANS_MIN or scans * entries < _ENTRIES_MIN:
+        if scans < (_SCANS_MIN // 2 if entries <= _FEW_NODES else _SCANS_MIN):
             return False
         return entries <= _NODES_MAX or self._scanned_max - self._reader.scanned < 2 * entries
 

@@ -71,7 +71,6 @@ async def server(request):
 @pytest.fixture(autouse=True)
 def early_tables(monkeypatch):
     monkeypatch.setattr(loop_scans, "_REPEATED_ENTRIES_MIN", 1)
-    monkeypatch.setattr(seek_directory, "_ENTRIES_MIN", 0)
     monkeypatch.setattr(seek_directory, "_KEPT_WEIGHT_MAX", 100)  # only the smallest graphs fit
 
 
