@@ -56,9 +56,9 @@ def main(arguments: list[str] | None = None) -> int:
     measured = drawn("workloads", workloads, options.workloads)
     examine = partial(trials.examine, releases, subject, options.cache, options.samples)
     class_path_of(LTS, with_apoc=True)  # one download for all processes
-    # Schedules mostly wait, so they run beside both halves of the cases.
-    with ProcessPoolExecutor(2, get_context("spawn")) as pool:
-        beside = pool.submit(examine, schedules=schedules, workloads=measured)
+    # Schedules mostly wait, and workloads count CPU time, so both can run beside the cases.
+    with ProcessPoolExecutor(3, get_context("spawn")) as pool:
+        beside = pool.submit(examine, schedules=schedules), pool.submit(examine, workloads=measured)
         trials.ask_neo4j(options.cache, cases)
         second_half = pool.submit(examine, cases=cases[1::2])
         findings = examine(cases=cases[::2])
@@ -71,7 +71,8 @@ def main(arguments: list[str] | None = None) -> int:
         if subject is None and re.search(options.only, "roles: "):
             scripts = islice(role_scripts.scripts(random.Random(options.seed)), options.roles)
             findings.update(role_scripts.examine(*last, [*scripts]))
-        findings.update(beside.result())
+        for examined in beside:
+            findings.update(examined.result())
     print(
         f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"
         f" seed {options.seed}, {len(cases):,} cases, {len(schedules):,} schedules,"

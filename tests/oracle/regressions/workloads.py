@@ -36,7 +36,7 @@ _JOINS: Final = lines("""
     MATCH (p:Item) WHERE toLower(p.name) = toLower(row.parent) MERGE (node)-[:CHILD_OF]->(p)
     OPTIONAL MATCH (p:Item) WHERE toLower(p.name) = row.parent RETURN count(p)
     MATCH (p:Item) WHERE p.name IN [row.parent, row.name] CREATE (node)-[:CHILD_OF]->(p)
-    «MATCH¦MERGE» (p:Item {name: «row¦node».parent}) MERGE (node)-[:CHILD_OF]->(p)
+    «MATCH¦MERGE» (p:Item {name: row.parent}) MERGE (node)-[:CHILD_OF]->(p)
 """)
 _NODES_PER_ROW: Final = 10
 
