@@ -65,9 +65,9 @@ class WrittenNode(NamedTuple):
     """It is new, and has no relationships."""
     searches: Sequence[tuple[str, ...]]
     """The labels of each search or lookup that finds it, before or after the write."""
-    read_hops: Callable[[], Collection[tuple[str, bool]] | None]
-    """Returns the types of its relationships that were read, each with True if it is outgoing.
-    None stands for all."""
+    read_hops: Callable[[], Collection[tuple[str, bool, Node]] | None]
+    """Returns its relationships that were read: the type, True if it is outgoing, and the other
+    end, which may be unloaded. None stands for all."""
     is_read: bool = True
     """If False, it matters only if it begins to pass. Otherwise its relationships decide."""
 
@@ -92,6 +92,8 @@ class _Hop(NamedTuple):
 
     types: tuple[str, ...] | None
     is_outgoing: bool
+    far: _NodeFilter | None = None
+    """The filter of its other end, unless that is an inner node of a path."""
 
     def admits(self, name: str, is_outgoing: bool) -> bool:
         return is_outgoing == self.is_outgoing and (not self.types or name in self.types)
@@ -120,10 +122,6 @@ class _NodeFilter(NamedTuple):
         return self.can_start and any(
             labels is None or labels.issuperset(search) for search in node.searches
         )
-
-    def is_reached(self, node: WrittenNode) -> bool:
-        read = node.read_hops()
-        return read is None or any(hop.admits(*other) for hop in self.hops for other in read)
 
 
 class _RelationshipFilter(NamedTuple):
@@ -207,7 +205,15 @@ class ElementFilters:
             return test.may_start_at(node)
         if passes and not (passed and test.is_complete) and test.may_start_at(node):
             return True
-        return node.before is not None and test.is_reached(node)
+        return node.before is not None and self._is_reached(test, node, run)
+
+    def _is_reached(self, test: _NodeFilter, node: WrittenNode, run: ExecutionContext) -> bool:
+        read = node.read_hops()
+        return read is None or any(
+            hop.admits(name, is_outgoing) and (hop.far is None or self._accepts(hop.far, far, run))
+            for hop in test.hops
+            for name, is_outgoing, far in read
+        )
 
     def _matches_relationship(
         self, test: _RelationshipFilter, written: WrittenRelationship, run: ExecutionContext
@@ -382,9 +388,10 @@ def _hops_of(
         ends = link.left, link.right
         anchor = max(ends, key=lambda end: (end not in graph.declares, len(nodes[end].steps), -end))
     for source, target in _orientations(link):
-        for end, is_outgoing in ((source, True), (target, False)):
+        for end, far, is_outgoing in ((source, target, True), (target, source, False)):
             if end != anchor:
-                yield end, _Hop(link.types, is_outgoing)
+                is_single = link.length is None and link.body is None
+                yield end, _Hop(link.types, is_outgoing, nodes[far] if is_single else None)
 
 
 def _labels_in(tests: Iterable[Expression]) -> frozenset[str] | None:

@@ -48,14 +48,17 @@ EDGES_MAX: Final = 4_000
 """The stored edges that the test of one write looks at. Further nodes count as reached."""
 PASSED_MAX: Final = 20_000
 """The entities that one lock remembers as having passed."""
+FAR_ENDS_MAX: Final = 32
+"""The neighbours of one vertex whose records a test reads."""
 
 _LIST_EDGES: Final = 4
 """Opening an adjacency list costs as much as so many edges."""
 _ADJACENCY: Final = keys.OUT + keys.IN
 
 Writes = Sequence[tuple[bytes, bytes]]
-Hops = Collection[tuple[str, bool]]
-"""Edges of one vertex: their labels, each with True if the edge leaves the vertex."""
+Hops = Collection[tuple[str, bool, EntityId, bytes]]
+"""Edges of one vertex: the label, True if the edge leaves the vertex, and the other end with its
+record. That is empty if it is unknown, or if the edge may have been reached from that end."""
 
 
 class StoredState(Protocol):
@@ -361,8 +364,16 @@ class _Details:
         if node in self._linked or (edges := write.edges_of(node)) is None:
             return None
         read = list(filter(self._reads.covers, edges))
-        outward = {(edge.label, True) for edge in read if edge.source == node}
-        return outward | {(edge.label, False) for edge in read if edge.target == node}
+        hops = set()
+        for edge in read:
+            is_listed = any(self._reads.read_by(edge)[:2])
+            ends = (True, edge.source, edge.target), (False, edge.target, edge.source)
+            for is_outgoing, near, far in ends:
+                if near == node and (is_listed or far in self.changed or len(read) > FAR_ENDS_MAX):
+                    hops.add((edge.label, is_outgoing, node, b""))
+                elif near == node:  # a scan has found it, whether or not its other end fits
+                    hops.add((edge.label, is_outgoing, far, write.end_record(far, is_after=True)))
+        return hops
 
     def is_unfiltered(
         self, touched: list[bytes], candidates: list[Candidate], write: _Write

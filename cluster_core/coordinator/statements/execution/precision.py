@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import closing
-from functools import lru_cache
+from functools import cache, lru_cache, partial
 from typing import Final
 
 from cluster_core.common.types import EntityId
@@ -204,9 +204,15 @@ def _written(candidate: Candidate) -> WrittenNode | WrittenRelationship:
         after,
         candidate.is_isolated,
         candidate.searches,
-        candidate.read_hops,
+        cache(partial(_hops_of, candidate)),
         candidate.is_read,
     )
+
+
+def _hops_of(candidate: NodeCandidate) -> list[tuple[str, bool, Node]] | None:
+    if (hops := candidate.read_hops()) is None:
+        return None
+    return [(label, is_outgoing, _node_of(far, record)) for label, is_outgoing, far, record in hops]
 
 
 def _node_of(entity: EntityId, record: bytes) -> Node:

@@ -71,6 +71,11 @@ def test_only_an_update_of_a_neighbour_that_was_reached_waits():
     check(renamings(3, near) + renamings(4, far))
 
 
+def test_a_neighbour_that_a_scan_has_reached_counts_only_if_its_other_end_fits():
+    scan = "MATCH (o)-[r:BY]->(x) USING SCAN r:BY WHERE o:Order AND o.id = 3"
+    check(renamings(3, [f"{scan} RETURN x.name"]))
+
+
 def test_an_update_waits_that_lets_a_linked_node_start_a_match():
     follows = "MATCH (u:User), (c:Channel) CREATE (u)-[:FOLLOWS]->(c)"
     search = "MATCH (u:User)-[:FOLLOWS]->(c) WHERE toLower(u.name) = 'ann' RETURN c.id"
