@@ -41,17 +41,19 @@ DELIBERATE = {
             for field in fields
         ),
     ),
-    # The server still sends it. The schema is also the clients', which must read 0.7.0's backups.
-    "56c57f4": tuple(
-        f"route > {response} {{}} > backups > [] > {{}} > progress: may be absent"
-        for response in (
-            "DELETE /v1/backups/{} > response 200 application/json >",
-            "GET /v1/backups > response 200 application/json > {} > jobs > [] >",
-            "POST /v1/backups > response 202 application/json >",
-        )
-    ),
 }
 """Accepted differences, by the start of their descriptions. See CHANGELOG.md."""
+_BACKUP_PROGRESS = tuple(
+    f"route > {response} {{}} > backups > [] > {{}} > progress: newly always"
+    for response in (
+        "DELETE /v1/backups/{} > response 200 application/json >",
+        "GET /v1/backups > response 200 application/json > {} > jobs > [] >",
+        "POST /v1/backups > response 202 application/json >",
+    )
+)
+"""0.8.0 has published the field as required. The Python client gives it a default of its own."""
+for _release in RELEASES.keys() - {"333d3b2", "56c57f4"}:
+    DELIBERATE[_release] = (*DELIBERATE.get(_release, ()), *_BACKUP_PROGRESS)
 
 
 def current_name(key):

@@ -235,8 +235,8 @@ class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
     bytes: int
     detail: str | None
     """Why the backup is waiting or has failed."""
-    progress: float | None = None
-    """The estimated fraction that is copied, from 0 to 1. Servers up to 0.7.0 omit it."""
+    progress: float = 0.0
+    """The estimated fraction that is copied, from 0 to 1."""
 
 
 class BackupJob(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2263,10 +2263,9 @@ export interface components {
             /**
              * Progress
              * Format: double
-             * @description The estimated fraction that is copied, from 0 to 1. Servers up to 0.7.0 omit it.
-             * @default 0
+             * @description The estimated fraction that is copied, from 0 to 1.
              */
-            progress?: number;
+            progress: number;
         };
         /**
          * BackupJob

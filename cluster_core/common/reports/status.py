@@ -218,7 +218,7 @@ class BackupStatus(msgspec.Struct, kw_only=True):
     detail: str | None
     """Why the backup is waiting or has failed."""
     progress: float = 0.0
-    """The estimated fraction that is copied, from 0 to 1. Servers up to 0.7.0 omit it."""
+    """The estimated fraction that is copied, from 0 to 1."""
 
 
 class BackupJobStatus(msgspec.Struct, kw_only=True):

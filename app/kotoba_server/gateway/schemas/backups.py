@@ -96,7 +96,6 @@ class Backup(ResponseModel):
     upto: TimestampText | None
     asked_at: InstantText
     ended_at: InstantText | None
-    progress: float = 0.0
 
 
 @derived_from(status.BackupJobStatus)
