@@ -75,27 +75,19 @@ class ChangeIndexes:
     def __init__(self, touched: Mapping[bytes, Element]) -> None:
         self._touched = touched
         self._indexes: dict[tuple[type[Element], tuple[str, ...] | None], _Index] = {}
-        self._log: list[Element] | None = None
-
-    def log(self) -> Sequence[Element]:
-        """Return the list to which each change appends its element, until :meth:`end_log`."""
-        if self._log is None:
-            self._log = []
-        return self._log
-
-    def end_log(self) -> None:
-        self._log = None
+        self.log: list[Element] | None = None
+        """While it is a list, each change appends its element."""
 
     def invalidate(self, identity: bytes, element: Element) -> None:
-        if self._log is not None:
-            self._log.append(element)
+        if self.log is not None:
+            self.log.append(element)
         for index in self._indexes.values():
             if index.kind is type(element):
                 index.stale[identity] = element
 
     def invalidate_all(self, elements: dict[bytes, Element]) -> None:
-        if self._log is not None:
-            self._log += elements.values()
+        if self.log is not None:
+            self.log += elements.values()
         for index in self._indexes.values():
             index.stale |= elements  # its update skips those of the other kind
 

@@ -59,10 +59,8 @@ class SeekDirectories:
         self._directories: dict[tuple[tuple[str, ...], ...], _Directory] = {}
         self._weight = 0
 
-    def clear(self) -> None:
-        if self._directories:
-            self._weigh(-self._weight)
-            self._directories, self._weight = {}, 0
+    def release(self) -> None:
+        self._weigh(-self._weight)
 
     async def candidates(
         self, search: Search, names: tuple[str, ...], keys: list[Hashable]

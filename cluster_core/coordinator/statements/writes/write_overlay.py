@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import (
     AsyncGenerator,
+    AsyncIterator,
     Callable,
     Collection,
     Hashable,
@@ -113,9 +114,7 @@ class WriteOverlay:
         self._owners: dict[UniqueKey, Digest | None] = {}
         self._paired: dict[tuple[str, ...] | None, dict[Pair, Sequence[Relationship]]] = {}
         self._adjacency = AdjacencyCache(snapshot_reader, elements.weigh)
-        self._directories = SeekDirectories(
-            snapshot_reader, limits.query_scanned_max, elements.weigh
-        )
+        self._directories: SeekDirectories | None = None
         self._cached_weight = 0
 
     def forget(self) -> None:
@@ -128,7 +127,9 @@ class WriteOverlay:
     def end_statement(self) -> None:
         """A later statement must search again, because it may also have to lock what it finds."""
         self._counted = {}
-        self._directories.clear()
+        if self._directories is not None:
+            self._directories.release()
+            self._directories = None
 
     def _weigh_cached(self, weight: int) -> None:
         self._cached_weight += weight
@@ -438,11 +439,15 @@ class WriteOverlay:
         ]
         search = Search("nodes", labels, AllOf(tuple(among)))
         is_indexed = any(not index.unique and index.property in names for index in indexes)
-        async for page in (
-            self._snapshot_reader.pages(search, PAGE_MAX)
-            if is_indexed or not self._caches
-            else self._directories.candidates(search, names, list(by_key))
-        ):
+        pages: AsyncIterator[Sequence[Entity]]
+        if is_indexed or not self._caches:
+            pages = self._snapshot_reader.pages(search, PAGE_MAX)
+        else:
+            self._directories = self._directories or SeekDirectories(
+                self._snapshot_reader, self._limits.query_scanned_max, self._elements.weigh
+            )
+            pages = self._directories.candidates(search, names, list(by_key))
+        async for page in pages:
             yield cast("list[Vertex]", page)
 
     def _with_own_writes(

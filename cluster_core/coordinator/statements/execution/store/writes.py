@@ -97,7 +97,9 @@ class StoreWrites(StoreReads):
         return bool(self.changes.touched)
 
     def watch_changes(self) -> Sequence[Element]:
-        return self.changes.indexes.log()
+        if self.changes.indexes.log is None:
+            self.changes.indexes.log = []
+        return self.changes.indexes.log
 
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
@@ -106,7 +108,7 @@ class StoreWrites(StoreReads):
 
     async def finish(self) -> Counters:
         """End a statement and count its changes. Raises StillConnected or a constraint's error."""
-        self.changes.indexes.end_log()
+        self.changes.indexes.log = None
         self._overlay.end_statement()
         if self._deletion is not None and (unlisted := await self._deletion.finish()):
             self._counters.add_lasting(Effects(relationships_deleted=unlisted))
