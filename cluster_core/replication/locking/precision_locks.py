@@ -369,10 +369,11 @@ class _Details:
             is_listed = any(self._reads.read_by(edge)[:2])
             ends = (True, edge.source, edge.target), (False, edge.target, edge.source)
             for is_outgoing, near, far in ends:
-                if near == node and (is_listed or far in self.changed or len(read) > FAR_ENDS_MAX):
+                is_changed = far in self.changed or far in write.records
+                if near == node and (is_listed or is_changed or len(read) > FAR_ENDS_MAX):
                     hops.add((edge.label, is_outgoing, node, b""))
                 elif near == node:  # a scan has found it, whether or not its other end fits
-                    hops.add((edge.label, is_outgoing, far, write.end_record(far, is_after=True)))
+                    hops.add((edge.label, is_outgoing, far, write.end_record(far, is_after=False)))
         return hops
 
     def is_unfiltered(

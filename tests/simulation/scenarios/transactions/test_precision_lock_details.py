@@ -76,6 +76,12 @@ def test_a_neighbour_that_a_scan_has_reached_counts_only_if_its_other_end_fits()
     check(renamings(3, [f"{scan} RETURN x.name"]))
 
 
+def test_an_update_of_both_ends_of_a_scanned_edge_waits():
+    loop = "MATCH (u:User {id: 30}) SET u.ok = true CREATE (u)-[:LIKES]->(u)"
+    read = "MATCH (a)-[r:LIKES]->(b) USING SCAN r:LIKES WHERE a.ok AND b.ok RETURN a.id"
+    check([([read, UPDATE], "MATCH ()-[:LIKES]->(n) SET n.ok = false", [])], loop)
+
+
 def test_an_update_waits_that_lets_a_linked_node_start_a_match():
     follows = "MATCH (u:User), (c:Channel) CREATE (u)-[:FOLLOWS]->(c)"
     search = "MATCH (u:User)-[:FOLLOWS]->(c) WHERE toLower(u.name) = 'ann' RETURN c.id"
