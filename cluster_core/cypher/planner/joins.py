@@ -10,7 +10,7 @@ from cluster_core.cypher.logical.early_reads import subject_of, with_reads
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf
 from cluster_core.cypher.planner.access_paths import Find
-from cluster_core.cypher.planner.conditions import Identified, JoinKey
+from cluster_core.cypher.planner.conditions import Compared, Identified, JoinKey
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.operators.joins import HashJoin, Key, UnionSeek
@@ -54,10 +54,11 @@ def may_keep_table(find: Find, builder: PlanBuilder) -> bool:
 
 def as_seek_in_loop(find: Find, builder: PlanBuilder) -> Find:
     """Row by row, a seek of a list's items is prefetched, and reads less than a live table."""
-    if find.how == "hash" and find.link is None and may_keep_table(find, builder):
-        for compared in find.compared:
-            if compared.needs and compared.operator == "in" and compared.bound_of is None:
-                return find._replace(how="seek", compared=[compared], by_index=None, keys=())
+    is_plain = find.link is None and find.by_index is None and len(find.conditions) == 1
+    match find.compared:
+        case [Compared(operator="in", bound_of=None) as listed] if listed.needs and is_plain:
+            if find.how == "hash" and may_keep_table(find, builder):
+                return find._replace(how="seek", keys=())
     return find
 
 
