@@ -9,7 +9,7 @@ conflicts with the same writes as if it had scanned.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Hashable
+from collections.abc import AsyncGenerator, Hashable
 from dataclasses import dataclass
 from typing import Final, TypeAlias, cast
 
@@ -17,9 +17,11 @@ from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import weight_of_all
+from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
 from cluster_core.cypher.property_values import values_key
+from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Search
-from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.scan.task_context import PAUSE_AFTER
 
@@ -33,8 +35,7 @@ _FEW_NODES: Final = 20_000
 """A label up to this size is cheap to decode, so half as many scans suffice."""
 _NODES_MAX: Final = 200_000
 """A larger label gets a directory only when the scan limit is near."""
-_KEPT_WEIGHT_MAX: Final = 100_000
-"""The weight up to which a statement's directories keep records: about 25 MB."""
+_KEPT_BYTES_MAX: Final = 16 << 20
 _RECORD_WEIGHT: Final = 2
 _LOADED_MAX: Final = 200
 """So many of the largest records can be loaded together."""
@@ -50,24 +51,27 @@ class _Directory:
 
 
 class SeekDirectories:
-    """Those of one statement on one snapshot. ``weigh`` counts their memory, in elements."""
+    """Those of one statement on one snapshot. They are given up if ``account`` runs short."""
 
-    def __init__(
-        self, reader: SnapshotReader, scanned_max: int, weigh: Callable[[int], None]
-    ) -> None:
-        self._reader, self._scanned_max, self._weigh = reader, scanned_max, weigh
+    def __init__(self, reader: SnapshotReader, scanned_max: int, account: MemoryAccount) -> None:
+        self._reader, self._scanned_max, self._account = reader, scanned_max, account
         self._directories: dict[tuple[tuple[str, ...], ...], _Directory] = {}
-        self._weight = 0
+        self._kept_bytes = 0
+        self._has_given_up = False
 
     def release(self) -> None:
-        self._weigh(-self._weight)
+        self._account.release_expendable(self._give_up)
+
+    def _give_up(self) -> None:
+        self._directories, self._has_given_up = {}, True
 
     async def candidates(
         self, search: Search, names: tuple[str, ...], keys: list[Hashable]
     ) -> AsyncGenerator[list[Vertex], None]:
         """Yield a superset of the matches of ``search``, which lists the values of ``keys``."""
         reader, directory = self._reader, _Directory()
-        if len(keys) <= _KEYS_MAX and not reader.policy:  # hidden entries cost no scan budget
+        # Under a read policy, hidden entries cost no scan budget, so their number is unknown.
+        if len(keys) <= _KEYS_MAX and not (reader.policy or self._has_given_up):
             directory = self._directories.setdefault((search.labels, names), directory)
         if directory.entries is None and self._has_paid(directory):
             directory.entries = await self._build(search.labels, names)
@@ -92,15 +96,23 @@ class SeekDirectories:
             return False
         return entries <= _NODES_MAX or self._scanned_max - self._reader.scanned < 2 * entries
 
-    async def _build(self, labels: tuple[str, ...], names: tuple[str, ...]) -> _Entries:
+    async def _build(self, labels: tuple[str, ...], names: tuple[str, ...]) -> _Entries | None:
         entries: _Entries = {}
         async for page in self._reader.pages(Search("nodes", labels, is_tracked=False), PAGE_MAX):
-            whole = _RECORD_WEIGHT * len(page) + await weight_of_all([it.properties for it in page])
-            keeps = self._weight + whole <= _KEPT_WEIGHT_MAX
-            self._weight += (weight := len(page) + whole * keeps)
-            self._weigh(weight)
+            size = await _bytes_of(page) if self._kept_bytes < _KEPT_BYTES_MAX else 0
+            self._kept_bytes += size
+            keeps = self._kept_bytes < _KEPT_BYTES_MAX
+            self._account.add_expendable(ELEMENT_BYTES * len(page) + size * keeps, self._give_up)
+            if self._has_given_up:
+                return None
             async for some in in_slices(cast("list[Vertex]", page), PAUSE_AFTER):
                 for vertex in some:
                     code = hash(values_key(vertex.properties, names))
                     entries.setdefault(code, []).append(vertex if keeps else id_of(vertex.digest))
         return entries
+
+
+async def _bytes_of(page: list[Entity]) -> int:
+    maps = [entity.properties for entity in page]
+    weight = _RECORD_WEIGHT * len(maps) + await weight_of_all(maps)
+    return ELEMENT_BYTES * weight + sum(map(property_text_bytes, maps))

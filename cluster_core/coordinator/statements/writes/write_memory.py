@@ -40,8 +40,7 @@ class MemoryAccount:
         self._bytes_max = bytes_max
         self._admitted_bytes = min(STEP_BYTES, bytes_max)
         self._written_bytes = 0
-        self._expendable_bytes = 0
-        self._expend: Callable[[], None] | None = None
+        self._expendable: dict[Callable[[], None], int] = {}
         self._owned: list[Iterable[object]] = []
         self._postponed: PostponedCollection | None = None
 
@@ -63,16 +62,19 @@ class MemoryAccount:
         try:
             self._admit()
         except (TooLarge, Overloaded):
-            if (expend := self._expend) is None:
+            if not self._expendable:
                 raise
-            expendable_bytes, self._expendable_bytes, self._expend = self._expendable_bytes, 0, None
+            expend, expendable_bytes = self._expendable.popitem()
             expend()
             self.add(-expendable_bytes)
 
     def add_expendable(self, size_bytes: int, expend: Callable[[], None]) -> None:
         """Account for memory that ``expend`` frees, all of it, rather than let the rest fail."""
-        self._expendable_bytes, self._expend = self._expendable_bytes + size_bytes, expend
+        self._expendable[expend] = self._expendable.get(expend, 0) + size_bytes
         self.add(size_bytes)
+
+    def release_expendable(self, expend: Callable[[], None]) -> None:
+        self.used_bytes -= self._expendable.pop(expend, 0)
 
     def _admit(self) -> None:
         most = self._bytes_max
@@ -84,7 +86,7 @@ class MemoryAccount:
         try:
             self._reservation.resize(self.used_bytes)
         except Overloaded:
-            if self._expend is None:
+            if not self._expendable:
                 self._reservation.release()  # at once, so that the others can finish
             raise
         except TooLarge as error:
@@ -106,4 +108,4 @@ class MemoryAccount:
             self._reservation.release()
         if self._postponed is not None:
             free_gradually(self._owned, self._postponed)
-        self._owned, self._postponed, self._expend = [], None, None
+        self._owned, self._postponed, self._expendable = [], None, {}

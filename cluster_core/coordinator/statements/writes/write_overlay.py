@@ -444,7 +444,7 @@ class WriteOverlay:
             pages = self._snapshot_reader.pages(search, PAGE_MAX)
         else:
             self._directories = self._directories or SeekDirectories(
-                self._snapshot_reader, self._limits.query_scanned_max, self._elements.weigh
+                self._snapshot_reader, self._limits.query_scanned_max, self._elements.account
             )
             pages = self._directories.candidates(search, names, list(by_key))
         async for page in pages:

@@ -71,7 +71,7 @@ async def server(request):
 @pytest.fixture(autouse=True)
 def early_tables(monkeypatch):
     monkeypatch.setattr(loop_scans, "_REPEATED_ENTRIES_MIN", 1)
-    monkeypatch.setattr(seek_directory, "_KEPT_WEIGHT_MAX", 100)  # only the smallest graphs fit
+    monkeypatch.setattr(seek_directory, "_KEPT_BYTES_MAX", 20_000)  # only the smallest graphs fit
 
 
 async def reset(server, count, names):
@@ -152,3 +152,25 @@ async def test_a_seek_in_a_directory_conflicts_only_with_its_own_values(server, 
     await rows_of(server, "CREATE (:Person {name: $name})", name=name)
     with pytest.raises(KotobaError) if conflicts else nullcontext():
         await transaction.commit()
+
+
+@pytest.mark.parametrize(
+    "limit", [{"query_held_max": 5_000}, {"transaction_memory_bytes_max": 1 << 20}]
+)
+async def test_a_directory_never_fails_a_statement(limit):
+    async with single_node(ClusterConfig(partition_count=2, limits=LimitConfig(**limit))) as node:
+        for start in range(0, 6_000, 200):
+            await rows_of(node, "UNWIND range($n, $n + 199) AS id CREATE (:B {id: id})", n=start)
+        merges = " ".join(f"MERGE (n{key}:B {{id: {key}}})" for key in range(5))
+        assert await rows_of(node, f"{merges} RETURN n4.id") == [[4]]
+
+
+async def test_a_list_beside_a_constant_condition_holds_only_the_matches_of_both():
+    config = ClusterConfig(partition_count=2, limits=LimitConfig(query_held_max=500))
+    async with single_node(config) as node:
+        for kind in range(5):
+            await rows_of(
+                node, "UNWIND range(1, 200) AS i CREATE (:Person {kind: $k, s: 1})", k=kind
+            )
+        match = "MATCH (p:Person) WHERE p.kind = 0 AND p.s IN row.ss RETURN count(*)"
+        assert await rows_of(node, f"{CREATE} {match}", rows=[{"ss": [1]}] * 2) == [[400]]
