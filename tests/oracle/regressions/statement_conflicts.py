@@ -154,9 +154,10 @@ def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
 
     Example: ``apoc.cypher.doIt("UNWIND $rows … SET x:Open REMOVE y:Open", …)``, where later rows
     undo every label. Earlier releases then counted nothing, as they wrongly did outside ``doIt``.
+    The action of ``apoc.periodic.iterate`` is dynamic Cypher too.
     """
     return (
-        suspect.has("", r"CALL (apoc\.cypher\.doIt|oracle\.run)\(.*REMOVE ")
+        suspect.has("", r"CALL (apoc\.cypher\.doIt|apoc\.periodic\.iterate|oracle\.run)\(.*REMOVE ")
         and not suspect.neo4j.answers[0].counters
         and all(run.graph == suspect.neo4j.graph for run in suspect.runs)
         and all(map(_counts_only_undone_labels, suspect.runs))
