@@ -97,21 +97,6 @@ def _unwinds_sorted_ties(suspect: Suspect) -> bool:
     return suspect.has(topics, f"{adjacent}|{through_neighbours}") and _follows_its_list(suspect)
 
 
-def _counts_by_the_order_of_ties(suspect: Suspect) -> bool:
-    """Every order of a sorted list's ties stores Neo4j's graph, but one counts a further removal.
-
-    Example: ``… ORDER BY x.id % 5 WITH collect(x) AS l UNWIND l AS x … SET y.state = 0 WITH 1 AS
-    one LIMIT 2 … REMOVE n.state``. If the row that sets ``n.state`` comes second, both rows remove
-    it. The subject follows the list, as 0.8.0 does, and so has Neo4j's count in some runs.
-    """
-    counts = [run.answers[0].counters for run in suspect.runs]
-    return (
-        suspect.has("a list with ties, LIMIT", r"REMOVE ")
-        and all(run.graph == suspect.neo4j.graph for run in suspect.runs)
-        and suspect.neo4j.answers[0].counters in counts
-    )
-
-
 def _passes_ties_through_a_plugin(suspect: Suspect) -> bool:
     """A plugin may have sorted the list that it gives to ``tx.run``, so the subject follows it.
 
@@ -154,10 +139,9 @@ def _counts_inside_dynamic_cypher(suspect: Suspect) -> bool:
 
     Example: ``apoc.cypher.doIt("UNWIND $rows … SET x:Open REMOVE y:Open", …)``, where later rows
     undo every label. Earlier releases then counted nothing, as they wrongly did outside ``doIt``.
-    The action of ``apoc.periodic.iterate`` is dynamic Cypher too.
     """
     return (
-        suspect.has("", r"CALL (apoc\.cypher\.doIt|apoc\.periodic\.iterate|oracle\.run)\(.*REMOVE ")
+        suspect.has("", r"CALL (apoc\.cypher\.doIt|oracle\.run)\(.*REMOVE ")
         and not suspect.neo4j.answers[0].counters
         and all(run.graph == suspect.neo4j.graph for run in suspect.runs)
         and all(map(_counts_only_undone_labels, suspect.runs))
@@ -209,7 +193,6 @@ def _counts_only_undone_labels(outcome: Outcome) -> bool:
 _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] = {
     "an unsorted list that is read by index": (_STORED, _indexes_an_unsorted_list),
     "ties of a sorted list that write one element": (_STORED, _unwinds_sorted_ties),
-    "ties of a sorted list before a LIMIT": (("counters",), _counts_by_the_order_of_ties),
     "tied rows in a plugin's list": (_STORED, _passes_ties_through_a_plugin),
     "a walk without a seek before FOREACH": (_STORED, _depends_on_neo4js_plan),
     "a statement that the last release accepts": (("accepted",), _succeeds_on_the_last_release),

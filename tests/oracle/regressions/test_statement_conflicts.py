@@ -67,9 +67,8 @@ def test_a_walk_must_store_what_the_last_release_does(last, expected):
     ("others", "expected"),
     [({}, True), ({"labels-removed": 1}, False), ({"properties-set": 1}, False)],
 )
-@pytest.mark.parametrize("call", ["apoc.cypher.doIt(", "apoc.periodic.iterate('RETURN 1', "])
-def test_dynamic_cypher_may_begin_to_count_only_undone_labels(call, others, expected):
-    case = single(f"CALL {call}'SET x:A REMOVE y:A', {{}})")
+def test_dynamic_cypher_may_begin_to_count_only_undone_labels(others, expected):
+    case = single("CALL apoc.cypher.doIt('SET x:A REMOVE y:A', {})")
     counters = {"contains-updates": True, "labels-added": 2, "labels-removed": 2} | others
     assert is_excused(case, stored("n"), [stored("n", counters=counters)]) == expected
 
