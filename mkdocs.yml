@@ -87,6 +87,8 @@ nav:
       - reference/consistency.md
       - reference/locks.md
       - reference/import.md
+      - reference/file-formats.md
+      - reference/data-frames.md
       - reference/export.md
       - reference/bolt.md
       - reference/cypher.md

@@ -69,6 +69,7 @@ CLAIMS: Final = (
     Claim("README.md", _USAGE, begin=(".venv/bin/kotoba ",), count=1),
     Claim("README.md", _USAGE, under="Import and query", count=3),
     Claim("docs/use/folders.md", "documentation/test_folders_document.py"),
+    Claim("docs/use/file-formats.md", _USAGE),
     Claim("docs/use/retrieval.md", "libraries/test_retrieval_document.py"),
     Claim("docs/use/plugins.md", "documentation/test_plugins_document.py"),
     Claim("clients/other-languages.md", _PIP, begin=("pip ",), count=1),

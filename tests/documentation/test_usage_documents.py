@@ -73,6 +73,14 @@ def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
     assert list(row) == [2, 1780]
 
 
+def test_one_file_gives_the_nodes_and_the_edges(shell: Shell, db: Client, tmp_path: Path) -> None:
+    page = ROOT / "docs/use/file-formats.md"
+    (tmp_path / "friends.json").write_text(*blocks_of(page, "json"))
+    shell.do(*typed_in(page))
+    (row,) = db.cypher("MATCH (p:Person)-[:KNOWS]->(q:Person) RETURN p.born.year, q.born.year").rows
+    assert list(row) == [1815, 1780]
+
+
 def test_cypher_in_a_terminal_prints_the_documented_output(shell: Shell) -> None:
     play(session_of(ROOT / "docs/use/cypher.md"), shell)
 
