@@ -30,6 +30,8 @@ from kotoba_server.daemon.dev_cluster import node_environment
 __all__ = [
     "COMMAND_S",
     "DOCUMENTS",
+    "GUIDES",
+    "PLAIN_CYPHER_GUIDES",
     "ROOT",
     "Command",
     "Shell",
@@ -50,6 +52,15 @@ DOCUMENTS: Final = sorted(
     for place in ("", "clients/", "clients/*/", "docs/**/", "tests/**/")
     for document in ROOT.glob(f"{place}*.md")
 )
+GUIDES: Final = [
+    document for document in DOCUMENTS if document.parent.name in ("start", "use", "operate")
+]
+PLAIN_CYPHER_GUIDES: Final = [
+    guide
+    for guide in GUIDES
+    if "```cypher" in guide.read_text() and guide.stem not in ("expiry", "load-csv", "plugins")
+]
+"""The guides whose Cypher needs only an empty database: ``cypher/test_document.py`` runs them."""
 COMMAND_S: Final = 120.0
 """Only a hung command takes this long. On a busy machine a command can take half a minute."""
 

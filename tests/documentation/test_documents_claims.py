@@ -1,7 +1,10 @@
-"""Tests that every command in the documentation is claimed by a test that runs it.
+"""Tests that every command in the documentation, and every example in a guide, is run by a test.
 
 A test that runs all commands of its blocks claims the blocks as a whole. A test that picks commands
 states their count, so that a new command fails here: add it to the test, then update the count.
+
+In a guide, a program or a block of Cypher counts as one command, which only a claim of its language
+covers. A block that no test can run follows a line such as ``<!-- needs: Kubernetes -->``.
 """
 
 from __future__ import annotations
@@ -17,13 +20,26 @@ from typing import Final
 
 import pytest
 
-from tests.documents import DOCUMENTS, ROOT, commands_of, lines_typed
+from tests.documents import (
+    DOCUMENTS,
+    GUIDES,
+    PLAIN_CYPHER_GUIDES,
+    ROOT,
+    blocks_of,
+    commands_of,
+    lines_typed,
+)
 
-_PART: Final = re.compile(r"^## ([^\n]+)|^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+_PART: Final = re.compile(
+    r"^## ([^\n]+)|^(?: *<!-- needs: (\w[^\n]*) -->\n)? *```(\w*)[^\n]*\n(.*?)^ *```$",
+    re.MULTILINE | re.DOTALL,
+)
 PYTHON: Final = ".venv/bin/python "
 MAKE: Final = "make "
-LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "py", "python", "text", "ts"}
-"""Languages of the code blocks that are not shell commands."""
+SHOWN: Final = {"csv", "json", "text"}
+"""Languages of the blocks that show output or the contents of a file."""
+PROGRAMS: Final = {"", "cypher", "go", "java", "py", "python", "ts"}
+"""Languages of the other blocks that are not shell commands."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +60,16 @@ class Typed:
     under: str
     language: str
     text: str
+    needs: str
+    """The outside service that the block is marked with, if any."""
 
     def is_of(self, claim: Claim) -> bool:
         return (
             claim.document == self.document
             and claim.under in (None, self.under)
-            and claim.language in (None, self.language)
+            and (
+                claim.language == self.language or not (claim.language or self.language in PROGRAMS)
+            )
             and self.text.startswith(claim.begin)
         )
 
@@ -63,15 +83,21 @@ _PODS: Final = "installed/test_pods.py"
 _HTTP: Final = "documentation/test_http_api_document.py"
 _USAGE: Final = "documentation/test_usage_documents.py"
 _CLUSTER: Final = "documentation/test_cluster_documents.py"
+_FOLDERS: Final = "documentation/test_folders_document.py"
+_LOAD_CSV: Final = "cluster_core/cypher/runtime/test_load_csv.py"
+_PLUGINS: Final = "documentation/test_plugins_document.py"
+_RETRIEVAL: Final = "libraries/test_retrieval_document.py"
+_TIME_TRAVEL: Final = "documentation/test_time_travel_document.py"
+_TUTORIAL: Final = "documentation/test_tutorial_documents.py"
 
 CLAIMS: Final = (
     Claim("README.md", _PIP, begin=("make run", ". .venv/"), count=2),
     Claim("README.md", _USAGE, begin=(".venv/bin/kotoba ",), count=1),
     Claim("README.md", _USAGE, under="Import and query", count=3),
-    Claim("docs/use/folders.md", "documentation/test_folders_document.py"),
+    Claim("docs/use/folders.md", _FOLDERS),
     Claim("docs/use/file-formats.md", _USAGE),
-    Claim("docs/use/retrieval.md", "libraries/test_retrieval_document.py"),
-    Claim("docs/use/plugins.md", "documentation/test_plugins_document.py"),
+    Claim("docs/use/retrieval.md", _RETRIEVAL),
+    Claim("docs/use/plugins.md", _PLUGINS),
     Claim("clients/other-languages.md", _PIP, begin=("pip ",), count=1),
     Claim("clients/other-languages.md", "clients/test_other_languages.py", count=2),
     Claim("clients/python/README.md", _PIP, count=1),
@@ -79,8 +105,8 @@ CLAIMS: Final = (
     Claim("docs/start/quickstart.md", _PIP, under="Install"),
     Claim("docs/start/quickstart.md", _PIP, under="Run the demo", count=1),
     Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
-    Claim("docs/start/tutorial.md", "documentation/test_tutorial_documents.py"),
-    Claim("docs/operate/checklist.md", "documentation/test_tutorial_documents.py"),
+    Claim("docs/start/tutorial.md", _TUTORIAL),
+    Claim("docs/operate/checklist.md", _TUTORIAL),
     Claim("docs/start/data-model.md", "documentation/test_bulk_document.py", count=1),
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
     Claim("docs/start/neo4j.md", "app/cli/test_throwaway.py", under="Run your tests", count=2),
@@ -119,6 +145,25 @@ CLAIMS: Final = (
     Claim("docs/operate/tls.md", "documentation/test_tls_document.py", count=7),
     Claim("docs/operate/upgrades.md", _SYSTEMD, count=5),
     Claim("docs/operate/users.md", "documentation/test_users_document.py", language="console"),
+    # The programs of the guides, and the Cypher that needs more than an empty database.
+    Claim("docs/start/tutorial.md", _TUTORIAL, language="py", count=1),
+    Claim("docs/use/clients.md", "clients/test_clients.py", language="python"),
+    Claim("docs/use/drivers.md", _USAGE, language="python"),
+    Claim("docs/use/embedding.md", _USAGE, language="python"),
+    Claim("docs/use/embedding.md", "app/test_pytest_plugin.py", language="py", count=1),
+    Claim("docs/use/expiry.md", "documentation/test_expiry_document.py", None, "cypher", count=4),
+    Claim("docs/use/folders.md", _FOLDERS, language="python", count=1),
+    Claim("docs/use/load-csv.md", _LOAD_CSV, language="cypher", count=1),
+    Claim("docs/use/plugins.md", _PLUGINS, language="cypher", count=4),
+    Claim("docs/use/plugins.md", _PLUGINS, language="py", count=6),
+    Claim("docs/use/retrieval.md", _RETRIEVAL, language="python", count=2),
+    Claim("docs/use/search.md", _USAGE, language="python", count=1),
+    Claim("docs/use/time-travel.md", _TIME_TRAVEL, language="python", count=1),
+    Claim("docs/use/transactions.md", _USAGE, language="python", count=1),
+    Claim("docs/use/transactions.md", "libraries/test_java_and_go.py", language="java", count=1),
+    Claim("docs/operate/checklist.md", _TUTORIAL, language="py", count=1),
+    Claim("docs/operate/monitoring.md", _USAGE, language="python", count=1),
+    # The reference.
     Claim("docs/reference/http-api.md", _HTTP, language="console"),
     Claim("docs/reference/http-json.md", _HTTP, language="console"),
     Claim("docs/reference/http-neo4j.md", _HTTP, language="console"),
@@ -134,33 +179,62 @@ TOO_LONG: Final = {
 """Make targets that neither a test nor a script in ``.ci/`` runs, and what covers them instead."""
 
 
-def all_typed() -> Iterator[Typed]:
-    for document in DOCUMENTS:
-        under = ""
-        for heading, language, block in _PART.findall(document.read_text()):
-            under = heading or under
-            if language == "console":
-                texts = [command.text for command in commands_of(block)]
-            else:
-                texts = [] if language in LANGUAGES else lines_typed(block)
-            for text in texts:
-                yield Typed(str(document.relative_to(ROOT)), under, language, text)
+def typed_of(document: Path, page: str) -> Iterator[Typed]:
+    """Yield the commands of ``page``, the text of ``document``, that need a claim or a mark."""
+    under = ""
+    for heading, needs, language, block in _PART.findall(page):
+        under = heading or under
+        if heading or language in SHOWN:
+            continue
+        if language == "console":
+            texts = [command.text for command in commands_of(block)]
+        elif language in PROGRAMS:
+            is_run = document in PLAIN_CYPHER_GUIDES and block in blocks_of(document, "cypher")
+            texts = [block] if document in GUIDES and not is_run else []
+        else:
+            texts = lines_typed(block)
+        for text in texts:
+            yield Typed(str(document.relative_to(ROOT)), under, language, text, needs)
 
 
-TYPED: Final = list(all_typed())
+TYPED: Final = [
+    typed for document in DOCUMENTS for typed in typed_of(document, document.read_text())
+]
 
 
 def claim_of(typed: Typed) -> Claim | None:
     return next((claim for claim in CLAIMS if typed.is_of(claim)), None)
 
 
+def is_covered(typed: Typed) -> bool:
+    return bool(typed.needs or claim_of(typed))
+
+
 def unclaimed(*begin: str) -> set[str]:
-    left = (one.text for one in TYPED if claim_of(one) is None and one.text.startswith(begin))
+    left = (typed.text for typed in TYPED if not is_covered(typed) and typed.text.startswith(begin))
     return {text.partition("  #")[0].strip() for text in left}
 
 
 def test_every_documented_command_is_assigned_to_a_test() -> None:
     assert unclaimed("") == unclaimed(MAKE, PYTHON), "have a test type it, and say so in CLAIMS"
+
+
+@pytest.mark.parametrize("language", ["", "cypher", "python", "ruby", "sh", 'ts title="a.ts"'])
+@pytest.mark.parametrize(
+    ("mark", "is_enough"),
+    [("", False), ("<!-- needs: -->\n", False), ("<!-- needs: S3 -->\n", True)],
+)
+def test_a_new_example_needs_a_claim_or_the_name_of_a_service(
+    language: str, mark: str, is_enough: bool
+) -> None:
+    page = f"{mark}```{language}\nexample\n```\n"
+    (typed,) = typed_of(ROOT / "docs/use/dashboard.md", page)
+    assert is_covered(typed) == is_enough
+
+
+def test_the_claim_of_a_whole_guide_covers_no_program() -> None:
+    (typed,) = typed_of(ROOT / "docs/use/folders.md", "```java\nexample\n```\n")
+    assert not is_covered(typed)
 
 
 @pytest.mark.parametrize("claim", CLAIMS, ids=lambda claim: f"{claim.document}-{claim.test}")

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import subprocess
+import textwrap
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -21,7 +22,7 @@ from neo4j import GraphDatabase
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
-from tests.documents import ROOT
+from tests.documents import ROOT, blocks_of
 from tests.neo4j_server import real_neo4j
 from tests.prerequisites import require
 from tests.routing import wait_routed
@@ -205,6 +206,13 @@ def test_no_acknowledged_write_is_lost_when_servers_are_killed(java, go, cluster
     assert writers.acknowledged() <= invoices.keys()
     assert len(invoices) == len(rows)
     assert invoices == {order: [order] for order in invoices}
+
+
+def test_the_spring_application_has_the_method_of_the_manual():
+    """Its whole class is transactional, so the method needs no annotation there."""
+    (example,) = blocks_of(ROOT / "docs/use/transactions.md", "java")
+    method = textwrap.indent(example.removeprefix("@Transactional\n"), "    ")
+    assert method in (HERE / "java/src/shop/Ledger.java").read_text()
 
 
 def test_the_manual_names_the_tested_versions():

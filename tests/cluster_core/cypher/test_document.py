@@ -1,39 +1,31 @@
-"""Tests that the examples of Cypher in the manual return the results shown there."""
+"""Tests that the examples of Cypher in the guides return the results shown there.
+
+Each statement ends with a semicolon, and each comment after it is one row of its result.
+"""
 
 from __future__ import annotations
 
 import json
 import re
+from pathlib import Path
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
-from tests.documents import ROOT, blocks_of
+from tests.documents import PLAIN_CYPHER_GUIDES, blocks_of
+
+EXAMPLE = re.compile(r"(.+?);\n((?://[^\n]*\n)*)", re.DOTALL)
 
 
 @pytest.mark.parametrize(
-    "page",
-    [
-        "start/data-model.md",
-        "operate/privileges.md",
-        "operate/read-privileges.md",
-        "operate/write-privileges.md",
-        "use/administration.md",
-        "use/algorithms.md",
-        "use/cypher.md",
-        "use/gds.md",
-        "use/indexes.md",
-        "use/procedures.md",
-        "use/search.md",
-    ],
+    "page", PLAIN_CYPHER_GUIDES, ids=lambda page: f"{page.parent.name}/{page.name}"
 )
-async def test_the_examples_return_the_documented_results(page: str) -> None:
-    text = "".join(blocks_of(ROOT / "docs" / page, "cypher"))
-    examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
-    assert len(examples) == text.count(";\n") > 0
+async def test_the_examples_return_the_documented_results(page: Path) -> None:
     async with single_node(ClusterConfig(partition_count=4)) as node:
-        for statement, shown in examples:
-            rows = [json.loads(f"[{line.removeprefix('//')}]") for line in shown.splitlines()]
-            assert await rows_of(node, statement) == rows, statement
+        for block in blocks_of(page, "cypher"):
+            assert not EXAMPLE.sub("", block), "a statement lacks its semicolon"
+            for statement, shown in EXAMPLE.findall(block):
+                rows = [json.loads(f"[{line.removeprefix('//')}]") for line in shown.splitlines()]
+                assert await rows_of(node, statement) == rows, statement

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-from pathlib import Path
 
 import pytest
 
@@ -45,12 +44,6 @@ async def test_a_listing_shows_itself(cluster):
     full = await cluster.execute_cypher("SHOW TRANSACTION YIELD *", {"a": 1, "b": [1] * 999})
     shown = dict(zip(full.columns, *full.rows, strict=True))
     assert (len(shown), shown["parameters"]) == (43, {"a": 1, "b": "…"})
-
-
-async def test_the_example_of_the_manual_runs(cluster):
-    page = (Path(__file__).parents[4] / "docs/operate/monitoring.md").read_text()
-    result = await cluster.execute_cypher(page.split("```cypher")[1].split("```")[0])
-    assert (result.columns, result.rows) == (["id", "message"], [])
 
 
 @pytest.mark.parametrize(

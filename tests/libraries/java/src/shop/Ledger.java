@@ -56,6 +56,14 @@ public class Ledger {
         return books.save(book).sold;
     }
 
+    /** The example of docs/use/transactions.md. */
+    public void sell(String title) {
+        client.query("MATCH (b:Book {title: $title}) SET b._lock = true REMOVE b._lock").bind(title).to("title").run();
+        var book = books.findById(title).orElseThrow();
+        book.sold++;
+        books.save(book);
+    }
+
     /** Changes no data. Returns the number of callers that held the lock on entry, this one included. */
     public long workUnderLock(AtomicInteger holders) {
         lock("(n:Counter)");

@@ -27,7 +27,7 @@ record LockingChecks(Ledger ledger, Books books, Neo4jClient client) {
         client.query("CALL db.awaitIndexes()").run();
         return Checks.run(
                 this::reset, this::lockReadAndWrite, this::mergeOfOneKey, this::slowIncrements, this::lockLoadAndSave,
-                this::mutualExclusion);
+                this::documentedSale, this::mutualExclusion);
     }
 
     void reset() {
@@ -54,6 +54,14 @@ record LockingChecks(Ledger ledger, Books books, Neo4jClient client) {
 
     void lockLoadAndSave() {
         equal(EACH_COUNT_ONCE, concurrently(round -> ledger.lockLoadAndSave()));
+        equal(List.of(CALLS), numbers("MATCH (b:Book {title: 'Emma'}) RETURN b.sold"));
+    }
+
+    void documentedSale() {
+        concurrently(round -> {
+            ledger.sell("Emma");
+            return round;
+        });
         equal(List.of(CALLS), numbers("MATCH (b:Book {title: 'Emma'}) RETURN b.sold"));
     }
 
