@@ -72,6 +72,15 @@ class EarlyReads:
         self.values.append((slot := self._info.slot(kind(value, self._info)), value))
         return Slot(slot, start=value.start)
 
+    def from_copy(self, read: Expression) -> Expression:
+        """Return ``read`` with an early copy as its subject, so that it fails only where it is."""
+        slot = subject_of(read)
+        assert slot is not None
+        frozen = Frozen(Slot(slot))
+        known = (Slot(own) for own, value in self.values if value == frozen)
+        copy = next(known, None) or self.add(frozen)
+        return read.rebuilt(lambda _: copy)
+
     def split(self, projection: Projection, moves: Callable[[Expression], bool]) -> Projection:
         """Take over what a grouping or a sort evaluates as its rows arrive, and return the rest.
 

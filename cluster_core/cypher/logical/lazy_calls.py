@@ -31,7 +31,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from inspect import isasyncgenfunction
-from itertools import chain
+from itertools import chain, dropwhile
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -244,15 +244,14 @@ class _Rewriter:
     def _loop_size(
         self, window: list[Clause], rest: list[Clause], watched: set[str] | None = None
     ) -> int:
-        size, is_needed, has_unwound = 1, False, False
+        size, is_needed = 1, False
         for index, clause in enumerate(window[1:], 1):
             if isinstance(clause, Projection) and not clause.is_map:
                 break  # it counts rows
             if self._sees_calls(window[: index + 1], size, watched):
-                if has_unwound and any(isinstance(it, Match | Merge) for it in parts_of(clause)):
+                if _has_pattern(clause) and any(isinstance(it, Unwind) for it in window[:index]):
                     break
                 is_needed = True
-            has_unwound |= isinstance(clause, Unwind)
             inside, outside = window[: index + 1], window[index + 1 :] + rest
             if is_needed and _groups(inside).isdisjoint(_groups(outside)):
                 size, is_needed = index + 1, False
@@ -292,23 +291,33 @@ class _Rewriter:
 
     def _may_move(self, clauses: list[Clause], size: int, read: Expression) -> bool:
         """Return True if a ``read`` of the last clause is the same at the end of the loop."""
-        slot, skipped = subject_of(read), clauses[size:]
+        slot = subject_of(read)
         if slot is None or self.info.kinds[slot] not in (Kind.NODE, Kind.RELATIONSHIP):
             return False
-        if slot not in slots_read(clauses[-1]) or any(
-            slot in slots_bound(clause) for clause in skipped
-        ):
-            return False
-        changes = self._of_clauses(skipped).add(_effects(skipped))
         is_yielded = any(slot in slots_bound(clause) for clause in clauses[:size] if writes(clause))
         may_be_deleted = _effects(clauses[:size]).deletes if is_yielded else self.deletes
-        return not (may_be_deleted or changes.is_seen_by(self.dependencies.of_values([read])))
+        return not may_be_deleted and self._is_final_after_loop(clauses, size, read)
+
+    def _is_final_after_loop(self, clauses: list[Clause], size: int, read: Expression) -> bool:
+        """Return True if no clause after the loop binds or changes what ``read`` reads."""
+        slot, skipped = subject_of(read), clauses[size:]
+        if slot not in slots_read(clauses[-1]) or any(slot in slots_bound(it) for it in skipped):
+            return False
+        changes = self._of_clauses(skipped).add(_effects(skipped))
+        return not changes.is_seen_by(self.dependencies.of_values([read]))
 
     def _moved(
         self, clauses: list[Clause], size: int, reads: EarlyReads, read: Expression
     ) -> Expression:
-        is_changed = _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read]))
-        return reads.add(read) if is_changed and self._may_move(clauses, size, read) else read
+        """A read that could fail would join the loop, unless a pattern has ended that already."""
+        if not _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read])):
+            return read
+        if self._may_move(clauses, size, read):
+            return reads.add(read)
+        is_cut_off = not isinstance(read, Frozen) and _has_pattern_after_unwind(clauses)
+        if is_cut_off and self._is_final_after_loop(clauses, size, read):
+            return reads.from_copy(read)
+        return read
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:
         """A call streams its rows, unless it could write beneath an open scan."""
@@ -351,6 +360,14 @@ def _columns(clauses: Sequence[Clause]) -> dict[str, int]:
 
 def _groups(clauses: Sequence[Clause]) -> set[int]:
     return {clause.group.key for clause in clauses if clause.group}
+
+
+def _has_pattern(clause: Clause) -> bool:
+    return any(isinstance(part, Match | Merge) for part in parts_of(clause))
+
+
+def _has_pattern_after_unwind(clauses: Sequence[Clause]) -> bool:
+    return any(map(_has_pattern, dropwhile(lambda it: not isinstance(it, Unwind), clauses)))
 
 
 def _conflict(first: Footprint, second: Footprint) -> bool:

@@ -61,7 +61,7 @@ class Prefilter(Expression):
 
 @dataclass(slots=True)
 class Frozen(Expression):
-    """A value whose elements are copies that no write changes. Only the result may use it."""
+    """A value whose elements are copies that no write changes. They may be read, not written."""
 
     PARTS = ("value",)
     value: Expression

@@ -83,6 +83,24 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
         assert await column(server, f"{call} {clauses}") == expected, call
 
 
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        ("RETURN n.v", [1, 2, 3]),
+        ("RETURN properties(n).v + size(labels(n))", [2, 3, 4]),
+        ("WITH * WHERE n.new RETURN i", [1, 2]),
+        ("RETURN CASE WHEN i < 0 THEN number.v ELSE n.v END", [1, 2, 3]),
+        (f"SET t.sum = coalesce(t.sum, 0) + n.v {AFTERWARDS} (t:T) RETURN sum(t.sum)", [6]),
+    ],
+)
+async def test_after_a_pattern_a_row_still_sees_its_own_dynamic_call(server, clauses, expected):
+    call = """CALL apoc.cypher.doIt('MERGE (n:T {k: $i % 2}) ON CREATE SET n.new = true
+        ON MATCH SET n.new = false SET n.v = $i RETURN n, 1 AS number', {i: i})
+        YIELD value WITH i, value.n AS n, value.number AS number"""
+    pattern = "UNWIND [0] AS k MATCH (t:T {k: k})"
+    assert await column(server, f"{call} {pattern} {clauses}") == expected
+
+
 async def test_the_eager_form_ends_before_its_filter(server):
     eager = LITERAL.replace("node(", "node.eager(")
     assert await column(server, f"{eager} WHERE n.new RETURN i") == [2]
