@@ -537,6 +537,10 @@ class Batching(Protocol):
         """Return the operations of the statement's committed batches, by counter name."""
         ...
 
+    def discount_undone_labels(self) -> None:
+        """Count nothing for the batches so far, if they only set labels and removed them again."""
+        ...
+
 
 class Schema(Protocol):
     """Indexes, constraints and statistics. Changes take effect at once."""

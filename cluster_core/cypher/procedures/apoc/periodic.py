@@ -249,6 +249,8 @@ async def _iterate(call: Invocation, query: Datum, action: Datum, config: Datum)
     await iteration.run(present(query, "cypherIterate"), present(action, "cypherAction"))
     after = store.batch_counters()
     changes = {name: after[field] - before[field] for name, field in STATISTICS.items()}
+    if not any(before.values()):  # Neo4j's summary never counts the batches of this procedure
+        store.discount_undone_labels()
     return [iteration.record(store.steady_s() - begin_s, changes)]
 
 

@@ -159,6 +159,7 @@ class CachedStore:
     renew = _forwarded(Store.renew)
     adopt = _forwarded(Store.adopt)
     batch_counters = _forwarded(Store.batch_counters)
+    discount_undone_labels = _forwarded(Store.discount_undone_labels)
 
     indexes = _forwarded(Store.indexes)
     with_reads = _forwarded(Store.with_reads)

@@ -199,6 +199,15 @@ async def test_an_action_sees_the_writes_of_earlier_rows_and_batches(node, actio
     assert await rows_of(node, statement, query=query, action=action, config=config) == [[0, 28]]
 
 
+@pytest.mark.parametrize(("more", "counted"), [("", 0), ("SET n.seen = true", 1)])
+async def test_batches_that_only_undo_their_labels_are_no_update(node, more, counted):
+    await rows_of(node, "CREATE (:Undone)")
+    result = await node.execute_cypher(f"""CALL apoc.periodic.iterate('MATCH (n:Undone) RETURN n',
+        'SET n:Open REMOVE n:Open {more}', {{}}) YIELD updateStatistics AS s
+        RETURN s.labelsAdded""")
+    assert (result.rows, result.operations.labels_added) == ([[1]], counted)
+
+
 async def test_a_query_of_several_parts_is_cut_into_full_batches(node):
     query = "UNWIND range(1, 2500) AS i RETURN apoc.text.repeat('a', 2000) AS `a``b`"
     done = await iterate(node, query, "WITH count(`a``b`) AS n CREATE ({n: n})", batchSize=1200)

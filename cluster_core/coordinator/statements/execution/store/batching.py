@@ -12,6 +12,7 @@ from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
+from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import BatchOutcome, BatchWork
 from cluster_core.cypher.values import Datum, Element, Relationship, with_elements
 from cluster_core.errors import InvalidRequest
@@ -67,3 +68,9 @@ class StoreBatching(StoreReads):
 
     def batch_counters(self) -> dict[str, int]:
         return asdict(self._counters.operations)
+
+    def discount_undone_labels(self) -> None:
+        operations = self._counters.operations
+        undone = Effects(labels_added=(count := operations.labels_added), labels_removed=count)
+        if (self._counters.effects, operations) == (Effects(), undone):
+            self._counters = Counters()
