@@ -37,6 +37,7 @@ _JOINS: Final = lines("""
     OPTIONAL MATCH (p:Item) WHERE toLower(p.name) = row.parent RETURN count(p)
     MATCH (p:Item) WHERE p.name IN [row.parent, row.name] CREATE (node)-[:CHILD_OF]->(p)
     «MATCH¦MERGE» (p:Item {name: row.parent}) MERGE (node)-[:CHILD_OF]->(p)
+    «MATCH¦MERGE» (p:Item {name: node.parent}) MERGE (node)-[:CHILD_OF]->(p)
 """)
 _NODES_PER_ROW: Final = 10
 

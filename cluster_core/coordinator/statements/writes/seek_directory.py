@@ -2,6 +2,7 @@
 
 Each such seek scans its whole label. After a few, one more scan lists every node under the hash of
 its values. It keeps the records that fit into a few megabytes, and only the ids of the others.
+If many seeks are expected, the first one already builds the directory.
 
 That scan is not in the read set. Each seek still records its own search, so the transaction
 conflicts with the same writes as if it had scanned.
@@ -46,6 +47,7 @@ _Entries: TypeAlias = dict[int, list[Vertex | EntityId]]
 @dataclass(slots=True)
 class _Directory:
     scans: int = 0
+    """Those that were made, and those that are expected."""
     last_entries: int = 0
     entries: _Entries | None = None
 
@@ -64,6 +66,13 @@ class SeekDirectories:
 
     def _give_up(self) -> None:
         self._directories, self._has_given_up = {}, True
+
+    def expect(
+        self, labels: tuple[str, ...], names: tuple[str, ...], seeks: int, size: int
+    ) -> None:
+        """Note that single ``seeks`` will follow, each among about ``size`` nodes."""
+        directory = self._directories.setdefault((labels, names), _Directory(last_entries=size))
+        directory.scans += seeks
 
     async def candidates(
         self, search: Search, names: tuple[str, ...], keys: list[Hashable]

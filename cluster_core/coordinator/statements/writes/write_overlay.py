@@ -326,7 +326,10 @@ class WriteOverlay:
         async for some in in_slices(wanted, PAUSE_AFTER):
             keys += (more := _lookup_keys(some))
             missing |= {key: it for key, it in zip(more, some, strict=True) if key not in known}
-        missing.pop(None, None)
+        if missing.pop(None, None) is not None and len(keys) > 1 and labels and self._caches:
+            # A prefetch has null for each key that only the call of its row can give.
+            population = await self._sampler.of(VERTEX, labels[0])
+            self._seek_directories().expect(labels, names, keys.count(None), int(population.count))
         if missing and self._caches:
             self._weigh_cached(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
         if missing:
@@ -443,12 +446,15 @@ class WriteOverlay:
         if is_indexed or not self._caches:
             pages = self._snapshot_reader.pages(search, PAGE_MAX)
         else:
-            self._directories = self._directories or SeekDirectories(
-                self._snapshot_reader, self._limits.query_scanned_max, self._elements.account
-            )
-            pages = self._directories.candidates(search, names, list(by_key))
+            pages = self._seek_directories().candidates(search, names, list(by_key))
         async for page in pages:
             yield cast("list[Vertex]", page)
+
+    def _seek_directories(self) -> SeekDirectories:
+        self._directories = self._directories or SeekDirectories(
+            self._snapshot_reader, self._limits.query_scanned_max, self._elements.account
+        )
+        return self._directories
 
     def _with_own_writes(
         self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Element]

@@ -130,6 +130,15 @@ async def test_the_label_is_not_scanned_for_each_row(server, clauses):
     assert 1 <= result.scanned / 200 < len(rows) / 5
 
 
+@pytest.mark.parametrize("clause", ["MATCH", "MERGE"])
+async def test_keys_that_only_the_calls_give_cost_one_scan(server, clause):
+    await reset(server, 200, 200)
+    rows = [{"id": -at, "name": f"new{at}", "boss": f"n{at}"} for at in range(1, 101)]
+    text = f"{CREATE} {clause} (p:Person {{name: node.boss}}) RETURN count(p)"
+    scan = 2 * 200  # the label's entry and the record of each node
+    assert scan <= (await server.execute_cypher(text, {"rows": rows})).scanned < 2 * scan
+
+
 async def test_a_search_that_ends_early_reads_no_whole_label(server, monkeypatch):
     monkeypatch.undo()
     await reset(server, 2_000, 1)
