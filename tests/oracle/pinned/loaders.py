@@ -137,10 +137,18 @@ _TARGETS: Final[dict[str, Callable[[random.Random, list[int], int], list[int]]]]
     "earlier rows": lambda chance, ids, at: chance.sample([0, -1, *ids[:at]], 2),
 }
 """The keys that the row at a place refers to."""
+_REFERENCES: Final = {
+    "several links": [*_TARGETS],
+    "a subquery of links": ["any rows", "the next row"],
+}
+"""Neo4j's ``UNWIND`` reads one row ahead, which only a reference to the next row shows."""
 
 
 def cases(chance: random.Random) -> Iterator[Case]:
-    """Yield a statement that links rows once for each kind of reference."""
+    """Yield a statement that links rows once for each kind of reference.
+
+    A list in the pattern runs on both graphs, since Neo4j's barrier then depends on the index.
+    """
     while True:
         (writer,) = chance.choices([*_WRITERS], _WEIGHTS)
         use, rest = _use(chance)
@@ -157,9 +165,10 @@ def cases(chance: random.Random) -> Iterator[Case]:
         graph, ids = chance.choice(_GRAPHS), [1, 2, 3, 4, 5, 6]
         if writer in _MERGING and (use == "its own node" or chance.random() < 0.4):
             ids = chance.choice(([1, 2, 1, 3, 2, 4], [1, 1, 2, 0, 3, 2], [3, 1, 2, 4, 3, 1]))
-        for targets in _TARGETS.values() if use == "several links" else [_TARGETS["any rows"]]:
+        for targets in map(_TARGETS.get, _REFERENCES.get(use, ["any rows"])):
             pages = [page(at, key, targets(chance, ids, at)) for at, key in enumerate(ids)]
-            yield single(text, {"rows": pages}, graph=graph, topic=topic)
+            for each in _GRAPHS if use == "a list in the pattern" else [graph]:
+                yield single(text, {"rows": pages}, graph=each, topic=topic)
 
 
 def page(at: int, key: int, links: list[int]) -> dict:

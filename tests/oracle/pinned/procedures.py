@@ -20,6 +20,8 @@ _CHAIN: Final = (
     "CREATE (a)-[:NEXT {state: 'new', at: at}]->(b)",
 )
 _GRAPHS: Final = (Graph(_CHAIN), Graph(_CHAIN, ("CREATE INDEX step_id FOR (n:Step) ON (n.id)",)))
+_WITH_GAP: Final = Graph((*_CHAIN, "MATCH (:Step {id: 2})-[r]->() DELETE r"))
+"""Step 2 has no row here. That shows that Neo4j's ``UNWIND`` reads one row ahead."""
 _ROWS: Final = lines("""
     UNWIND «[1, 2, 3, 4]¦[4, 3, 2, 1]¦[1, 3, 5, 2]» AS id MATCH (x:Step {id: id})-[r:NEXT]->(y)
     MATCH (x:Step)-[r:NEXT]->(y) WITH * ORDER BY x.id«¦ DESC»
@@ -140,6 +142,8 @@ def cases(chance: random.Random) -> Iterator[Case]:
         # Neo4j gives each statement of runMany a transaction, which would wait for its caller.
         if "runMany" not in call or use.startswith(("«CREATE (:Log", "RETURN")):
             yield case
+            if "AS ahead" in use:
+                yield case._replace(graph=_WITH_GAP)
 
 
 def whole_graph_cases() -> Iterator[Case]:

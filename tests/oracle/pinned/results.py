@@ -1,4 +1,4 @@
-"""What a case returns and stores, as short texts that can be compared and read."""
+"""The result of a case: its stored graph, rows and counters, as short comparable texts."""
 
 from __future__ import annotations
 

@@ -4,9 +4,9 @@
    reliable if it agrees in every run, and on every input of the statement.
 2. Elsewhere it is that of 0.8.0, unless it equals Neo4j's or a remedy changes it.
 
-The remedy for links to later rows outranks the first rule. Without a barrier, Neo4j finds the node
-of the next row but not those of later ones, so 0.8.0 agrees with it only on some data. For ``IN``,
-the barrier depends on an index.
+The first rule and the remedy for links to later rows contradict each other in one shape: a pattern
+after ``UNWIND [1, 2]``. Neo4j finds the next row's node for the last item only. If a statement
+never seeks that node, 0.8.0 agrees with Neo4j on every graph, and the remedy still finds more.
 
 The rules apply to what is stored, then also to what is returned, and then also to the counters. An
 equal count after different data is an accident, and no agreement.
@@ -29,6 +29,7 @@ UNCHANGED: Final = "as in 0.8.0"
 BROKEN: Final = "broken rule: "
 """Begins a verdict that fails the check. Any other names a change."""
 _FINDS_ALL: Final = "a loader finds all rows that a list refers to"
+_CONTRADICTED: Final = "UNWIND [1, 2] AS ahead"
 _AFTER_A_LIST: Final = r"CALL apoc.*( UNWIND .*(MATCH|MERGE) \(|WHERE other.id IN row.links)"
 
 
@@ -47,15 +48,15 @@ def verdicts_of(entries: Iterable[Entry]) -> Iterator[tuple[Entry, str]]:
 
 def verdict_of(entry: Entry, inputs: Sequence[Entry]) -> str:
     """Judge an entry. ``inputs`` are all entries of its statement."""
-    change = UNCHANGED
+    change, text = UNCHANGED, texts_of(entry.case)
     for size, aspect in enumerate(Result._fields, 1):
         pinned, last, neo4j = (_seen(entry, server, size) for server in (PINNED, LAST, NEO4J))
         reliable = [name for name in RELEASES if _is_reliable(name, inputs, size)]
         is_new = change == UNCHANGED and pinned != last and min(len(pinned), len(last)) == 1
         if pinned == neo4j:
             change = f"{aspect}: now equals Neo4j" if is_new else change
-        elif reliable == [LAST] and _finds_all_rows(entry, size):
-            return f"{aspect}: {_FINDS_ALL}, although Neo4j and {LAST} agree on these rows"
+        elif reliable == [LAST] and _CONTRADICTED in text and _finds_all_rows(entry, size):
+            return f"{aspect}: {_FINDS_ALL}, although Neo4j and {LAST} agree"
         elif reliable:
             return f"{BROKEN}{aspect} differs from Neo4j, unlike in {' and '.join(reliable)}"
         elif is_new and len(last) > 1:
