@@ -83,7 +83,11 @@ def test_the_tester_sees_who_waits(tmp_path):
         (
             "0.8.0",
             ["--workloads=8", "--only", "^schedules: an unrelated write|a join after a procedure"],
-            ["waits: an unrelated write", "CPU time: a join after a procedure, 2000 items"],
+            [
+                "waits: an unrelated write",
+                "CPU time: a join after a procedure, 200 items",
+                "failures: a join after a procedure, 2000 items",
+            ],
         ),
     ],
 )
