@@ -84,7 +84,7 @@ class WrittenRelationship(NamedTuple):
     half: Literal["source", "target"] | None
     """The end in whose partition it is tested, if the other's tests it too."""
     read_by: tuple[bool, bool, bool]
-    """Whether it is in a list of its source, a list of its target, and a scan of its whole type."""
+    """Whether it is in its source's adjacency list, in its target's, and in a scan of its type."""
 
 
 class _Hop(NamedTuple):

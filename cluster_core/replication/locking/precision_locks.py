@@ -88,7 +88,7 @@ class ReadDetails(msgspec.Struct, array_like=True, frozen=True):
     procedure_reads: ReadSet
     procedure_lookups: list[EntityId]
     structure: ReadSet
-    """What procedures have counted, and the adjacency lists of deleted vertices."""
+    """The reads without a filter: counts of procedures, and adjacency lists of deleted vertices."""
     changed: list[EntityId]
     """The vertices whose stored records are not what the transaction sees."""
     linked: list[EntityId]
@@ -141,7 +141,7 @@ class EdgeCandidate(NamedTuple):
     half: Literal["source", "target"] | None
     """Set if the leader of the other half tests the edge too."""
     read_by: tuple[bool, bool, bool]
-    """Whether the lock has a list of its source, a list of its target, and all of its label."""
+    """Whether the lock covers its source's adjacency list, its target's, and its whole label."""
 
 
 Candidate = NodeCandidate | EdgeCandidate

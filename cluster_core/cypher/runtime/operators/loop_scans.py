@@ -42,7 +42,7 @@ _DEEP_SHARE: Final = 4
 
 @dataclass(slots=True)
 class _History:
-    """What an operator keeps from one row to the next, even if its stage is opened again."""
+    """The state of an operator across rows. It outlives the stage, which each row opens again."""
 
     has_scanned: bool = False
     repeated_entries: int = 0
