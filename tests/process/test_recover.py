@@ -13,7 +13,7 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
-from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
+from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, matches, typed_in
 from tests.sessions import connect_driver, ports_for
 from tests.waiting import eventually
 
@@ -43,7 +43,7 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
         with Shell(tmp_path, mapped, backup_targets=tmp_path) as shell:
             for command in session():
                 output = shell.run(command.text)
-                assert comparable(output) == comparable(command.shown), output
+                assert matches(output, command.shown), output
             until(lambda: all(count(node) == THINGS for node in nodes))
             assert status(nodes[0])["cluster_id"] != before
             for node in nodes:
