@@ -97,16 +97,27 @@ class SstFiles:
 
 def ingest_file(family: Rdict, path: Path, *, may_flush: bool = True) -> bool:
     """Move a file into ``family``. Returns False if that needs a flush that is not allowed."""
+    try:
+        _link_or_copy(family, path, may_flush)
+    except Exception as error:
+        if may_flush or "requires flush" not in str(error):
+            raise
+        return False
+    return True
+
+
+def _link_or_copy(family: Rdict, path: Path, may_flush: bool) -> None:
+    """RocksDB copies by itself only after EXDEV or ENOTSUP, but Linux answers EPERM on FAT."""
     options = IngestExternalFileOptions()
     options.set_move_files(True)
     options.set_allow_blocking_flush(may_flush)
     try:
         family.ingest_external_file([str(path)], options)
     except Exception as error:
-        if may_flush or "requires flush" not in str(error):
+        if "while link file" not in str(error):
             raise
-        return False
-    return True
+        options.set_move_files(False)
+        family.ingest_external_file([str(path)], options)
 
 
 def remove_file(path: Path) -> None:
