@@ -5,8 +5,9 @@ from __future__ import annotations
 import fcntl
 import os
 import weakref
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
+from cluster_core.common.liveness_file import UNSHARED_LOCKS, LivenessFile, clear_unless_live
 from cluster_core.errors import FolderInUse, StorageFailed
 
 __all__ = ["FolderLock"]
@@ -16,7 +17,7 @@ class FolderLock:
     """Holds the lock until :meth:`release`. Raises StorageFailed if the folder is in use.
 
     The files of a running store change all the time. Without this lock, a second process that
-    verified them could take them for damaged.
+    verified them could take them for damaged. A liveness file covers mounts that share no locks.
     """
 
     def __init__(self, folder: str | os.PathLike[str]) -> None:
@@ -25,14 +26,33 @@ class FolderLock:
         except OSError as error:
             why = f"{folder}: {error.strerror}"
             raise StorageFailed("the store cannot be opened", private=why) from error
-        self._close = weakref.finalize(self, os.close, descriptor)
+        held = ExitStack()
+        held.callback(os.close, descriptor)
+        self._close = weakref.finalize(self, held.close)
         if not (_try_lock(descriptor) and _is_rocksdb_unlocked(folder)):
             self.release()
             raise FolderInUse("another process uses the data folder", private=os.fspath(folder))
+        if (liveness := _liveness_file(folder, descriptor)) is None:
+            self.release()
+            why = f"another server uses the data folder, and {UNSHARED_LOCKS}"
+            raise FolderInUse(why, private=os.fspath(folder))
+        held.callback(liveness.close)
+        self._liveness = liveness
+
+    @property
+    def is_lost(self) -> bool:
+        """True if another server has opened the folder nevertheless."""
+        return self._liveness.is_lost
 
     def release(self) -> None:
         """Idempotent."""
         self._close()
+
+
+def _liveness_file(folder: str | os.PathLike[str], descriptor: int) -> LivenessFile | None:
+    with suppress(FileExistsError):  # another server was quicker
+        return LivenessFile(descriptor) if clear_unless_live(folder) else None
+    return None
 
 
 def _try_lock(descriptor: int) -> bool:

@@ -578,6 +578,10 @@ class RocksEngine:
             )
         if self._db is None:
             raise StorageFailed("the store is closed", private=self._path)
+        if self._lock.is_lost:
+            self._state = "failed"
+            why = "another server has opened the data folder, or its file IN_USE was deleted"
+            raise StorageFailed(why, private=self._path)
         return self._db
 
     def _failure(self, error: Exception) -> KotobaError:

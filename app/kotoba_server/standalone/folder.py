@@ -1,7 +1,8 @@
 """The files by which several processes share the server of one data folder.
 
 They rest on ``flock``, which the kernel releases however a process ends. So no process id is ever
-trusted, and neither a crash nor a copy of the folder leaves anything to clean up.
+trusted, and neither a crash nor a copy of the folder leaves anything to clean up. Where a mount
+shares no locks, the server's liveness file refuses a second one (``common/liveness_file.py``).
 
 ===========  ========================  ==========================================================
 File         Locked by                 Meaning

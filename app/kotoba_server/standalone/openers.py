@@ -16,6 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
+from cluster_core.common.liveness_file import UNSHARED_LOCKS, clear_unless_live
 from kotoba_server.private_files import close_to_others
 from kotoba_server.standalone.child import Child
 from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, is_held
@@ -119,6 +120,7 @@ class FolderOpener:
         with self._folder.mutex():
             if is_held(server):
                 return None
+            self._refuse_if_live()
             self._check()
             if not self._folder.key_file.exists():
                 self._folder.create_key()
@@ -140,6 +142,14 @@ class FolderOpener:
                 return _start(child, request, log, logged)
             finally:
                 child.detach()
+
+    def _refuse_if_live(self) -> None:
+        """A free lock means a crash only if the file system shares its locks."""
+        from kotoba_server.standalone.store_checks import refuse_if_served
+
+        if not clear_unless_live(path := self._folder.path):
+            refuse_if_served(path)
+            raise CannotOpen(f"another server is running on {path}, and {UNSHARED_LOCKS}")
 
     def _check(self) -> None:
         from kotoba_server.standalone.store_checks import check_before_start
