@@ -374,7 +374,10 @@ class MvccGarbageCollector:
         clock: HybridClock,
         config: ClusterConfig,
         cluster_version: Callable[[], int],
+        needs_history: Callable[[GroupId], bool],
     ) -> None:
+        """``needs_history`` tells whether this server must not advance a threshold yet."""
+        self._needs_history = needs_history
         self._cluster_version = cluster_version
         self._host = host
         self._closed = closed
@@ -429,7 +432,7 @@ class MvccGarbageCollector:
         worthwhile = evaluation.horizon + self._retention // ADVANCES
         if wanted > worthwhile and (floor := pinned(evaluation).floor) is not None:
             wanted = min(wanted, floor)
-        if wanted <= worthwhile:
+        if wanted <= worthwhile or self._needs_history(replica.group):
             return
         draft = replica.draft()
         draft.advance(self._clock.now())

@@ -95,6 +95,11 @@ class VersionedRows:
         """A value that changes whenever a row begins or ends."""
         return self.count, len(self._live)
 
+    @property
+    def is_settled(self) -> bool:
+        """False while changes above the watermark are being applied, which an image leaves out."""
+        return self._changed_at <= self.watermark
+
     def identity(self, row: int) -> bytes:
         return bytes(self._identities[row * self._width : (row + 1) * self._width])
 

@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
+from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.search.rows import RowImage, VersionedRows
 from cluster_core.search.structure import Structure
@@ -78,12 +79,23 @@ class SavedCopies:
             structure.save(draft / "structure")
             checksums = _checksums(draft / "structure")
             manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums)
-            body = msgspec.msgpack.encode(manifest)
-            (draft / "manifest").write_bytes(hashlib.sha256(body).digest() + body)
+            _write_manifest(draft / "manifest", manifest)
             self.remove(index.id)
             draft.rename(self._folder / str(index.id))
         finally:
             shutil.rmtree(draft, ignore_errors=True)
+
+    def extend(self, index: IndexDefinition, divergences: int, watermark: Timestamp) -> bool:
+        """Note that no row of a copy has changed up to ``watermark``. False if there is no copy."""
+        folder = self._folder / str(index.id)
+        try:
+            manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
+            rows = manifest.rows._replace(watermark=watermark)
+            _write_manifest(folder / "manifest.new", msgspec.structs.replace(manifest, rows=rows))
+            (folder / "manifest.new").replace(folder / "manifest")
+        except (OSError, ValueError, msgspec.DecodeError):
+            return False
+        return True
 
     def load(
         self, index: IndexDefinition, divergences: int, structure: Structure[Any, Any]
@@ -93,7 +105,9 @@ class SavedCopies:
         if not folder.exists():
             return None
         try:
-            manifest = self._verified(self._owner(index, divergences), folder)
+            manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
+            if manifest.checksums != _checksums(folder / "structure"):
+                raise ValueError("its files are damaged")
             rows = VersionedRows.restored(manifest.rows, of_relationships=index.for_relationships)
             structure.load(folder / "structure", rows.count)
         except (OSError, ValueError, msgspec.DecodeError) as error:
@@ -101,17 +115,6 @@ class SavedCopies:
             self.remove(index.id)
             return None
         return rows, manifest.turns
-
-    def _verified(self, owner: bytes, folder: Path) -> _Manifest:
-        content = memoryview((folder / "manifest").read_bytes())
-        if hashlib.sha256(content[_CHECKSUM_BYTES:]).digest() != content[:_CHECKSUM_BYTES]:
-            raise ValueError("its manifest is damaged")
-        manifest = msgspec.msgpack.decode(content[_CHECKSUM_BYTES:], type=_Manifest)
-        if manifest.owner != owner:
-            raise ValueError("it belongs to another cluster, index, release or history")
-        if manifest.checksums != _checksums(folder / "structure"):
-            raise ValueError("its files are damaged")
-        return manifest
 
     def remove(self, index: int) -> None:
         shutil.rmtree(self._folder / str(index), ignore_errors=True)
@@ -124,6 +127,21 @@ class SavedCopies:
                 if is_own and entry.name not in map(str, indexes):
                     shutil.rmtree(entry, ignore_errors=True)
             self._folder.rmdir()  # only if it is empty
+
+
+def _write_manifest(path: Path, manifest: _Manifest) -> None:
+    body = msgspec.msgpack.encode(manifest)
+    path.write_bytes(hashlib.sha256(body).digest() + body)
+
+
+def _read_manifest(path: Path, owner: bytes) -> _Manifest:
+    content = memoryview(path.read_bytes())
+    if hashlib.sha256(content[_CHECKSUM_BYTES:]).digest() != content[:_CHECKSUM_BYTES]:
+        raise ValueError("its manifest is damaged")
+    manifest = msgspec.msgpack.decode(content[_CHECKSUM_BYTES:], type=_Manifest)
+    if manifest.owner != owner:
+        raise ValueError("it belongs to another cluster, index, release or history")
+    return manifest
 
 
 def _checksums(folder: Path) -> dict[str, bytes]:

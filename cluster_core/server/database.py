@@ -579,6 +579,15 @@ class Database:
                 with owned_by(Owner(Tenant(self.name))):
                     self._tasks[name] = self._server.supervisor.start(name, run)
 
+    @property
+    def awaits_saved_copies(self) -> bool:
+        """True until its search indexes have read the changes since their copies were saved."""
+        return "searches" not in vars(self) or self.searches.awaits_saved_copies
+
+    async def save_search_indexes(self, deadline: float) -> None:
+        if "searches" in vars(self):
+            await self.searches.save(deadline)
+
     def on_peer_down(self, peer: NodeId) -> None:
         self.reads.on_peer_down(peer)
 

@@ -14,6 +14,7 @@ from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.common.reports.metrics import ExpiryStatus
+from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
@@ -23,6 +24,9 @@ from cluster_core.server.database import Database, Shared
 from cluster_core.storage.database_folders import database_folder, databases_in
 
 __all__ = ["OpenDatabases"]
+
+LOAD_WAIT_S_MAX: Final = 600.0
+"""After a start, garbage collection waits this long at most for saved copies to be loaded."""
 
 
 class OpenDatabases:
@@ -35,6 +39,7 @@ class OpenDatabases:
         self.opened: Final[dict[int, Database]] = {}
         self._closing: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
+        self._loaded_by = within(LOAD_WAIT_S_MAX)
         self._earlier_failures: Counter[str] = Counter()
         self._earlier_processed = self._earlier_dropped = 0
         """The counters of dropped databases, so that the server's never decrease."""
@@ -83,6 +88,25 @@ class OpenDatabases:
     def on_peer_down(self, peer: NodeId) -> None:
         for database in list(self.opened.values()):
             database.on_peer_down(peer)
+
+    # Saved copies of search indexes.
+
+    def needs_history(self, group: GroupId) -> bool:
+        """Return True if a saved copy may still have to read the group's change log.
+
+        After a stop that outlasted the retention, the first collection would invalidate it.
+        """
+        info, search = self._catalog.of_group(group), self._server.search_runtime.folder
+        if info is None or search is None or now() > self._loaded_by:
+            return False
+        database = self.opened.get(info.id)
+        is_waiting = database is None or database.awaits_saved_copies
+        return is_waiting and database_folder(search, info.id).exists()
+
+    async def save_search_indexes(self, deadline: float) -> None:
+        for database in list(self.opened.values()):
+            if now() < deadline:
+                await database.save_search_indexes(deadline)
 
     # Counters of all databases.
 

@@ -35,6 +35,7 @@ from cluster_core.common.ports import (
 )
 from cluster_core.common.reports.deployment import Setting
 from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.common.security.randomness import ServerRandom
@@ -92,6 +93,8 @@ REMOVED: Final = (
     "empty data folder and --peers of any member"
 )
 """The command line of every release recognizes this error by its first seven words."""
+STOP_S: Final = 25.0
+"""The time from the beginning of a stop for its requests in flight, and then for saving indexes."""
 
 
 class Lifecycle:
@@ -159,6 +162,7 @@ class Lifecycle:
         self._reopening: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
+        self._stop_deadline: float | None = None
         """The stop of a composition, which must finish before the store is closed."""
         self._was_full = False
         """True if this process reported a full disk and has reopened its store since."""
@@ -250,6 +254,7 @@ class Lifecycle:
 
     async def hand_over(self) -> None:
         """Become unready and transfer the leaderships, as the first step of a stop."""
+        self._stop_deadline = self._stop_deadline or within(STOP_S)
         if self._node is not None:
             await self._node.hand_over()
 
@@ -259,7 +264,7 @@ class Lifecycle:
             self._node.activity.local.terminate_for_shutdown()
 
     async def stop(self) -> None:
-        """Transfer leaderships, finish the requests in flight, and close the store."""
+        """Transfer leaderships, finish the requests in flight, save, and close the store."""
         for task in (self._repairing, self._reopening, self._bootstrap_task, self._leaving):
             if task is not None:
                 task.cancel()
@@ -270,6 +275,8 @@ class Lifecycle:
         self._bus.close()
         await self._transport.drain()
         if self._node is not None:
+            assert self._stop_deadline is not None
+            await self._node.databases.save_search_indexes(self._stop_deadline)
             await self._node.stop()
         await self._transport.close()
         self._store.close()

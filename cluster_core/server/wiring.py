@@ -524,7 +524,8 @@ class Subsystems(ABC):
         """Create MVCC garbage collection and the transaction sweep."""
         engine, clock, config = self.engine, self.clock, self.config
         self._retention = MvccGarbageCollector(
-            self.host, self.closed, engine, clock, config, self.router.cluster_version
+            *(self.host, self.closed, engine, clock, config),
+            *(self.router.cluster_version, self.databases.needs_history),
         )
 
         def count_of(group: GroupId) -> int:

@@ -24,7 +24,10 @@ DRAIN_S: Final = 20.0
 COMMITS_S: Final = 5.0
 """Further time for the commits under way, once all other transactions are rolled back."""
 STOP_S_MAX: Final = DRAIN_S + COMMITS_S + 10.0
-"""With the leader transfers and the closing of the store. Service managers must wait longer."""
+"""With the leader transfers and the closing of the store. Service managers must wait longer.
+
+Search indexes are saved in what the drain leaves of its time (``server/lifecycle.py``).
+"""
 POLL_S: Final = 0.01
 
 DRAIN_REQUEST: Final = b"drain\n"

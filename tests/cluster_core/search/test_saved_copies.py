@@ -2,13 +2,17 @@
 
 import asyncio
 import shutil
+import time
 from contextlib import asynccontextmanager, suppress
 
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.derived.search import indexes, local_index
+from cluster_core.common.config import ClusterConfig, ReplicationConfig
+from cluster_core.coordinator.derived.search import indexes, local_index, upkeep
+from cluster_core.replication import mvcc_gc
+from cluster_core.search.saved import SavedCopies
+from cluster_core.server import lifecycle
 from tests.cluster_core.cypher.town import rows_of
 from tests.waiting import eventually
 
@@ -20,14 +24,16 @@ SEARCHES = (
 
 @pytest.fixture(autouse=True)
 def prompt_saves(monkeypatch):
-    monkeypatch.setattr(indexes, "FIRST_SAVE_S", 0.0)
-    monkeypatch.setattr(indexes, "SAVE_EVERY_S", 0.0)
-    monkeypatch.setattr(indexes, "LOOK_EVERY_S", 0.02)
+    monkeypatch.setattr(upkeep, "FIRST_SAVE_S", 0.0)
+    monkeypatch.setattr(upkeep, "SAVE_EVERY_S", 0.0)
+    for module in (indexes, upkeep):
+        monkeypatch.setattr(module, "LOOK_EVERY_S", 0.02)
 
 
 @asynccontextmanager
-async def started(folder):
-    node = KotobaCluster("node1", ClusterConfig(partition_count=2), data_dir=folder)
+async def started(folder, **replication):
+    config = ClusterConfig(partition_count=2, replication=ReplicationConfig(**replication))
+    node = KotobaCluster("node1", config, data_dir=folder)
     await node.start("node1:1")
     try:
         await node.ready()
@@ -80,3 +86,50 @@ async def test_an_old_copy_is_saved_again_although_its_rows_have_not_changed(tmp
     async with started(tmp_path) as node:
         await asyncio.to_thread(eventually, is_replaced, 10, "a new copy")
         assert node.node.search_metrics.builds == 0
+
+
+async def short_run(folder, statement, **replication):
+    """Return the rows of a statement, and the number of indexes that had to be built."""
+    async with started(folder, **replication) as node:
+        await rows_of(node, "CALL db.awaitIndexes()")
+        return await rows_of(node, statement), node.node.search_metrics.builds
+
+
+async def test_a_stop_saves_the_latest_writes(tmp_path, monkeypatch):
+    async with started(tmp_path) as node:
+        await fill(node, tmp_path, 3)
+    monkeypatch.setattr(upkeep, "FIRST_SAVE_S", 600.0)
+    shutil.rmtree(tmp_path / "search")
+    assert await short_run(tmp_path, "CREATE (:D {k: 2, v: [0], t: 'w2'})") == ([], 2)
+    monkeypatch.setattr(SavedCopies, "save", None)  # an unchanged index is not written again
+    for _ in range(2):
+        assert await short_run(tmp_path, SEARCHES) == ([[2], [2]], 0)
+
+
+async def test_a_stop_without_time_left_saves_nothing(tmp_path, monkeypatch):
+    monkeypatch.setattr(upkeep, "FIRST_SAVE_S", 600.0)
+    monkeypatch.setattr(upkeep, "SAVED_BYTES_PER_S", 1 / lifecycle.STOP_S)
+    async with started(tmp_path) as node:
+        await rows_of(node, "CREATE (:D {t: 'w2'})")
+        await rows_of(node, "CREATE FULLTEXT INDEX words FOR (n:D) ON EACH [n.t]")
+        await rows_of(node, "CALL db.awaitIndexes()")
+    assert not (tmp_path / "search").exists()
+
+
+@pytest.mark.slow
+async def test_a_copy_outlasts_the_retention_while_its_folder_is_closed(tmp_path, monkeypatch):
+    """The load is slow, so that garbage collection would be first."""
+    async with started(tmp_path, history_retention_ms=1000) as node:
+        await fill(node, tmp_path, 1)
+    load = SavedCopies.load
+    monkeypatch.setattr(SavedCopies, "load", lambda *given: time.sleep(0.3) or load(*given))
+    monkeypatch.setattr(mvcc_gc, "LOOK_EVERY_S", 0.02)
+    await asyncio.sleep(1.5)
+    async with started(tmp_path, history_retention_ms=1000) as node:
+        await asyncio.sleep(0.2)  # this run ends before the load
+    async with started(tmp_path, history_retention_ms=1000) as node:
+        replica = node.node.host.replicas[max(node.node.host.replicas)]
+        horizon = replica.horizon
+        assert await rows_of(node, SEARCHES) == [[1], [2]]
+        assert node.node.search_metrics.builds == 0
+        await asyncio.to_thread(eventually, lambda: replica.horizon > horizon, 30, "a collection")

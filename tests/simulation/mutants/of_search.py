@@ -103,6 +103,11 @@ def advances_a_stale_copy(patch: pytest.MonkeyPatch) -> None:
     reads_collected_changes(patch)
 
 
+def extends_a_changed_copy(patch: pytest.MonkeyPatch) -> None:
+    """Only the watermark of a saved copy is raised, although its rows have changed."""
+    patch.setattr(VersionedRows, "revision", (0, 0))
+
+
 def loads_a_damaged_copy(patch: pytest.MonkeyPatch) -> None:
     """The files of a saved copy have no checksums."""
     patch.setattr(saved, "_checksums", lambda _: {})
@@ -231,6 +236,11 @@ MUTANTS = [
         advances_a_stale_copy,
         "a saved search index is rebuilt once the GC threshold has passed its watermark",
         schedules.restart_after_collection,
+    ),
+    _seen_by(
+        extends_a_changed_copy,
+        "a saved search index has all changes up to its watermark",
+        schedules.stop_after_a_deletion,
     ),
     _seen_by(
         loads_a_damaged_copy,

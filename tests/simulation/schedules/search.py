@@ -161,6 +161,15 @@ async def restart_after_collection(world: World) -> None:
     assert await searched(node) == [2, 3], "a stale saved copy is served"
 
 
+async def stop_after_a_deletion(world: World) -> None:
+    """A server stops in order before its task has saved a deletion."""
+    node, *_ = await indexed(world)
+    await cypher(node, "MATCH (d {v: [1]}) DELETE d")
+    await node.stop()
+    await restart(world, node)
+    assert await searched(node) == [2, 3], "a stale saved copy is served"
+
+
 async def restart_with_a_damaged_copy(world: World) -> None:
     """One number in the saved vectors changes."""
     node, *_ = await indexed(world)

@@ -1,33 +1,27 @@
 """The search indexes of one database on one server, and the background work that keeps them ready.
 
-For each index of the local catalog a task follows the change log, moves new entries into the
-library's index, releases old rows and writes the saved copy. No search depends on it: a statement
-advances the index to its own snapshot.
+Each index of the local catalog gets a task for its upkeep (``upkeep.py``).
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.metrics import SearchMetrics
 from cluster_core.common.resources.memory import MemoryBudget
-from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.local_index import (
-    RETAINED_MS,
-    Content,
     LocalIndex,
     Resources,
 )
 from cluster_core.coordinator.derived.search.memory import SearchMemory
+from cluster_core.coordinator.derived.search.upkeep import Upkeep
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition
@@ -37,23 +31,11 @@ from cluster_core.search.workers import Workers
 
 __all__ = ["Population", "SearchIndexes"]
 
-log = logging.getLogger("kotoba.search")
-
 LOOK_EVERY_S: Final = 0.5
-"""The interval at which the catalog and the local replicas are checked for news."""
-REFRESH_EVERY_S: Final = 15.0
-"""An index is advanced this often without news, so that its change log is not collected."""
-FIRST_SAVE_S: Final = 2.0
-SAVE_EVERY_S: Final = 60.0
-SAVE_PAUSE: Final = 20
-"""The interval between saves grows by this many times the duration of the last one."""
-RESAVE_EVERY_S: Final = 3_600.0
-"""An unchanged index is saved this often, so that its copy stays within the history retention."""
+"""The interval at which the catalog is checked for news."""
 IDLE_S: Final = 30.0
 IDLE_SLOWDOWN: Final = 10
 """A database that is unused for that long looks so many times less often, unless it stays warm."""
-BUSY_PAUSE_S: Final = 0.001
-CRASH_PAUSE_S: Final = 10.0
 
 
 class Population(NamedTuple):
@@ -106,7 +88,8 @@ class SearchIndexes:
             random,
             router.host.pacer,
         )
-        self._upkeep: dict[int, asyncio.Task[None]] = {}
+        self._upkeep: dict[int, Upkeep] = {}
+        self._has_read_catalog = False
         self._is_closed = False
 
     def _used_bytes(self, with_historic: bool) -> int:
@@ -183,8 +166,7 @@ class SearchIndexes:
                 index.close()
                 return index
             self.local[definition.id] = index
-            upkeep = _Upkeep(index, self._resources, self._slowdown).run()
-            self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
+            self._upkeep[definition.id] = Upkeep(index, self._resources, self._slowdown)
         return index
 
     def population(self, definition: IndexDefinition) -> Population:
@@ -204,6 +186,7 @@ class SearchIndexes:
                 declared = {
                     it.id: self._started(it) for it in self._table.cache().searches.values()
                 }
+                self._has_read_catalog = True
                 for dropped in sorted(self.local.keys() - declared.keys()):
                     await self._drop(dropped)
                 if kept != declared.keys() and (saved := self._resources.saved) is not None:
@@ -227,7 +210,7 @@ class SearchIndexes:
         self._reported = backlog, too_large
 
     async def _drop(self, dropped: int) -> None:
-        tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
+        tasks = [self._upkeep.pop(dropped).task, *self.local.pop(dropped).close()]
         tasks[0].cancel()
         self._memory.record()
         self._unseen_bytes = 0
@@ -235,92 +218,24 @@ class SearchIndexes:
             index.resume()
         await asyncio.gather(*tasks, return_exceptions=True)
 
+    @property
+    def awaits_saved_copies(self) -> bool:
+        indexes = self.local.values()
+        return not self._has_read_catalog or any(index.awaits_saved_copy for index in indexes)
+
+    async def save(self, deadline: float) -> None:
+        """Bring the saved copies up to date for a stop, as far as the time allows."""
+        if self._resources.saved is None or not self._upkeep:
+            return
+        point = None
+        with suppress(KotobaError):  # the other servers may have stopped
+            point = await self._resources.feed.now()
+        for upkeep in list(self._upkeep.values()):
+            await upkeep.save_for_stop(point, deadline)
+
     async def close(self) -> None:
         self._is_closed = True
         for index in list(self.local):
             await self._drop(index)
         self._report()
         self._memory.close()
-
-
-class _Upkeep:
-    """The background work of one index."""
-
-    def __init__(
-        self, index: LocalIndex, resources: Resources, slowdown: Callable[[], int]
-    ) -> None:
-        self._index = index
-        self._slowdown = slowdown
-        self._resources = resources
-        self._now = asyncio.get_running_loop().time
-        self._followed_at = self._saved_at = self._now()
-        self._save_due = self._now() + FIRST_SAVE_S
-
-    async def run(self) -> None:
-        while True:
-            pause_s = LOOK_EVERY_S
-            try:
-                await self._follow()
-                if (content := self._index.current) is not None:
-                    pause_s = await self._maintain(content)
-            except KotobaError as error:
-                log.debug("a search index will be advanced later: %s", error.detail)
-            except Exception:
-                log.exception("search index %d failed and is rebuilt", self._index.definition.id)
-                self._index.discard()
-                pause_s = CRASH_PAUSE_S
-            content = None  # a discarded index must not stay in memory
-            await asyncio.sleep(pause_s * self._slowdown() if pause_s == LOOK_EVERY_S else pause_s)
-
-    async def _follow(self) -> None:
-        index, waited_s = self._index, self._now() - self._followed_at
-        if (content := index.valid()) is None:
-            is_due = not (index.is_paused or index.is_evicted)
-        else:
-            refresh_s = REFRESH_EVERY_S * self._slowdown()
-            is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else refresh_s)
-        if is_due:
-            del content
-            await index.at(await self._resources.feed.now(), is_search=False)
-            self._followed_at = self._now()
-        await index.replace_if_due()
-        if self._now() > index.historic_used_at + RETAINED_MS / 1000:
-            index.historic = None
-
-    async def _maintain(self, content: Content) -> float:
-        """Do one step of maintenance, and return the pause before the next."""
-        rows, structure, resources = content.rows, content.structure, self._resources
-        if len(freed := rows.release(rows.watermark - first_of_ms(RETAINED_MS))):
-            await resources.workers.background(partial(structure.remove, freed))
-        if structure.backlog:
-            await self._index.maintain(content)
-            if structure.saves_maintenance:
-                content.saved_revision = None
-            if not self._index.find_room(content):
-                self._index.overflow()
-                return LOOK_EVERY_S
-        if resources.saved is not None and self._is_save_due(content):
-            await self._save(resources.saved, content)
-        return BUSY_PAUSE_S if structure.backlog else LOOK_EVERY_S
-
-    def _is_save_due(self, content: Content) -> bool:
-        """A backlog puts a save off, but not for ever."""
-        now = self._now()
-        if content.saved_revision == content.rows.revision:
-            return now >= self._saved_at + RESAVE_EVERY_S
-        return now >= self._save_due + SAVE_EVERY_S * bool(content.structure.backlog)
-
-    async def _save(self, saved: SavedCopies, content: Content) -> None:
-        if self._index.valid() is not content:
-            return
-        began, definition, revision = self._now(), self._index.definition, content.rows.revision
-        turns = {partition: state.turn for partition, state in content.cursor.states.items()}
-        divergences, image = self._resources.feed.divergences(), content.rows.image()
-        save = partial(saved.save, definition, divergences, turns, image, content.structure)
-        try:
-            await self._resources.workers.background(save)
-            content.saved_revision = revision
-        except (OSError, RuntimeError) as error:  # a library reports a full disk as the latter
-            log.warning("search index %d was not saved: %s", definition.id, error)
-        self._saved_at = self._now()
-        self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

@@ -16,7 +16,8 @@ has one, and is renewed when there is room.
 
 A saved copy is loaded even if the replicas have moved. It is not used if it belongs to another
 cluster, disaster recovery, definition or format, if a mode has changed or a replica has diverged,
-if it exceeds the budget, or if the change log no longer reaches back to its watermark.
+if it exceeds the budget, or if the change log no longer reaches back to its watermark. To
+prevent the last after a long stop, garbage collection waits until the copies are loaded.
 """
 
 from __future__ import annotations
@@ -109,6 +110,8 @@ class Content:
     cursor: ChangeCursor
     saved_revision: object = None
     """The revision of the rows in the saved copy, or None if that is outdated."""
+    has_old_copy: bool = False
+    """It was loaded from a copy whose watermark should be raised."""
     is_historic: bool = False
     held: frozenset[Partition] | None = None
     """The partitions whose rows it has, or None if the database was not sharded at its build."""
@@ -177,6 +180,11 @@ class LocalIndex:
     def _room_bytes(self) -> int:
         """The memory that the other indexes leave to this one."""
         return max(self._resources.memory.free_bytes + self.size_bytes(False), 0)
+
+    @property
+    def awaits_saved_copy(self) -> bool:
+        """True until its saved copy has been loaded and advanced, or found unusable."""
+        return self._may_load and not self.is_evicted
 
     @property
     def is_paused(self) -> bool:
@@ -572,8 +580,7 @@ class LocalIndex:
             point = await self._feed.now()
         if point.timestamp < rows.watermark or not turns.keys() <= point.applied.keys():
             return None
-        if point.timestamp > rows.watermark + first_of_ms(OLD_COPY_MS):
-            content.saved_revision = None
+        content.has_old_copy = point.timestamp > rows.watermark + first_of_ms(OLD_COPY_MS)
         if len(turns) < len(point.applied):  # the database was sharded before the restart
             self._resources.demand_sharding(False)
         if len(turns) < len(point.applied) or turns.keys() == self._resources.held():

@@ -14,7 +14,7 @@ import pytest
 
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
-from cluster_core.coordinator.derived.search import indexes, local_index
+from cluster_core.coordinator.derived.search import local_index, upkeep
 from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.cypher.errors import ProcedureCallFailed
@@ -171,7 +171,7 @@ def test_a_renewal_catches_up_and_serves_recent_snapshots_when_it_takes_over():
         (node,) = await indexed(world)
         (old,) = contents(node)
         with pytest.MonkeyPatch.context() as patch:
-            for module in (indexes, local_index):
+            for module in (upkeep, local_index):
                 patch.setattr(module, "RETAINED_MS", 5_000)
             with held(LocalIndex, "_catch_up") as calls:
                 old.structure.is_stale = True
