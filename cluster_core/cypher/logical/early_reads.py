@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass, replace
+from functools import partial
 from typing import Any, TypeVar, cast
 
 from cluster_core.cypher.binder.bound_tree import Assignment, Clause, Nested, Projection, SemiJoin
@@ -16,7 +17,7 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.procedures import Procedure
 
-__all__ = ["EarlyReads", "subject_of", "subjects_in", "with_reads"]
+__all__ = ["EarlyReads", "any_subject_of", "subject_of", "subjects_in", "with_reads"]
 
 T = TypeVar("T")
 
@@ -34,29 +35,44 @@ def subject_of(read: Expression) -> int | None:
     return None
 
 
+def any_subject_of(read: Expression) -> int | None:
+    """Like :func:`subject_of`, also for the forms that an early copy serves, such as ``n['a']``."""
+    match read:
+        case tree.Subscript(
+            Slot(slot), tree.Constant(str()) | tree.Parameter()
+        ) | tree.MapProjection(Slot(slot), _, []):
+            return slot
+    return subject_of(read)
+
+
 def subjects_in(clauses: list[Clause]) -> list[int]:
     values = (value for clause in clauses for value in expressions_of(clause))
     slots = {subject_of(part) for value in values for part in value.walk()}
     return sorted(slot for slot in slots if slot is not None)
 
 
-def with_reads(part: T, change: Callable[[Expression], Expression]) -> T:
+def with_reads(
+    part: T,
+    change: Callable[[Expression], Expression],
+    subject: Callable[[Expression], int | None] = subject_of,
+) -> T:
     """Copy a clause, or a part of one, with ``change`` applied to each read that has a subject.
 
     Subquery expressions stay as they are.
     """
     copy: Any = part
+    changed = partial(with_reads, change=change, subject=subject)
     if isinstance(part, Nested | SemiJoin | Procedure):
         return part
-    if isinstance(part, Expression) and subject_of(part) is not None:
+    if isinstance(part, Expression) and subject(part) is not None:
         copy = change(part)
     elif isinstance(part, Expression):
-        copy = part.rebuilt(lambda operand: with_reads(operand, change))
+        copy = part.rebuilt(changed)
     elif type(copy) in (list, tuple):
-        copy = type(copy)(with_reads(item, change) for item in copy)
+        copy = type(copy)(map(changed, copy))
     elif is_dataclass(type(part)):
         names = (field.name for field in fields(copy))
-        copy = replace(copy, **{name: with_reads(getattr(part, name), change) for name in names})
+        copy = replace(copy, **{name: changed(getattr(part, name)) for name in names})
     return cast("T", copy)
 
 
@@ -72,14 +88,15 @@ class EarlyReads:
         self.values.append((slot := self._info.slot(kind(value, self._info)), value))
         return Slot(slot, start=value.start)
 
-    def from_copy(self, read: Expression) -> Expression:
-        """Return ``read`` with an early copy as its subject, so that it fails only where it is."""
-        slot = subject_of(read)
-        assert slot is not None
-        frozen = Frozen(Slot(slot))
+    def from_copy(self, read: Expression, slot: int) -> Expression:
+        """Return ``read`` with an early copy as its subject, so that it fails only where it is.
+
+        A map is not copied. So no read gives a copy, to which a later clause might write.
+        """
+        frozen = Frozen(Slot(slot), is_deep=False)
         known = (Slot(own) for own, value in self.values if value == frozen)
         copy = next(known, None) or self.add(frozen)
-        return read.rebuilt(lambda _: copy)
+        return read.rebuilt(lambda part: copy if part == Slot(slot) else part)
 
     def split(self, projection: Projection, moves: Callable[[Expression], bool]) -> Projection:
         """Take over what a grouping or a sort evaluates as its rows arrive, and return the rest.

@@ -32,7 +32,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from inspect import isasyncgenfunction
 from itertools import chain, dropwhile
-from typing import Final
+from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import (
     CallProcedure,
@@ -66,7 +66,12 @@ from cluster_core.cypher.logical.analysis import (
     writes,
 )
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
-from cluster_core.cypher.logical.early_reads import EarlyReads, subject_of, with_reads
+from cluster_core.cypher.logical.early_reads import (
+    EarlyReads,
+    any_subject_of,
+    subject_of,
+    with_reads,
+)
 from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
 from cluster_core.cypher.parser import expressions as tree
@@ -230,8 +235,10 @@ class _Rewriter:
         """Return None if no clause can tell that the calls are eager."""
         loop, reads = window[:size], EarlyReads(self.info)
         batched = [
-            with_reads(window[index], partial(self._moved, window[: index + 1], size, reads))
-            for index in range(size, len(window))
+            with_reads(
+                clause, partial(self._moved, window[: index + 1], size, reads), any_subject_of
+            )
+            for index, clause in enumerate(window[size:], size)
         ]
         loop += [Projection(reads.values)] if reads.values else []
         if len(loop) == 1:
@@ -300,7 +307,7 @@ class _Rewriter:
 
     def _is_final_after_loop(self, clauses: list[Clause], size: int, read: Expression) -> bool:
         """Return True if no clause after the loop binds or changes what ``read`` reads."""
-        slot, skipped = subject_of(read), clauses[size:]
+        slot, skipped = any_subject_of(read), clauses[size:]
         if slot not in slots_read(clauses[-1]) or any(slot in slots_bound(it) for it in skipped):
             return False
         changes = self._of_clauses(skipped).add(_effects(skipped))
@@ -314,9 +321,8 @@ class _Rewriter:
             return read
         if self._may_move(clauses, size, read):
             return reads.add(read)
-        is_cut_off = not isinstance(read, Frozen) and _has_pattern_after_unwind(clauses)
-        if is_cut_off and self._is_final_after_loop(clauses, size, read):
-            return reads.from_copy(read)
+        if _has_pattern_after_unwind(clauses) and self._is_final_after_loop(clauses, size, read):
+            return reads.from_copy(read, cast("int", any_subject_of(read)))
         return read
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:

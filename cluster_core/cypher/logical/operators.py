@@ -65,6 +65,8 @@ class Frozen(Expression):
 
     PARTS = ("value",)
     value: Expression
+    is_deep: bool = True
+    """The elements in lists, maps and paths are copied too."""
 
 
 @dataclass(slots=True)

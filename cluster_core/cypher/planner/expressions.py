@@ -55,8 +55,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return BatchedFunction(call.procedure, arguments, expression.start)
         case Nested():
             return builder.statement.nested(expression, builder)
-        case Frozen(value):
-            return evaluators.ElementCopies(evaluator_of(value, builder))
+        case Frozen(value, is_deep):
+            return evaluators.ElementCopies(evaluator_of(value, builder), is_deep)
         case PartPositions(items, lists, are_unsorted):
             sources = evaluator_of(items, builder), evaluator_of(lists, builder)
             return PositionsInParts(*sources, are_unsorted)

@@ -353,11 +353,13 @@ class ElementCopies(Evaluator):
     """Evaluates ``Frozen``. An unloaded element is unchanged, so its copy may be loaded later."""
 
     source: Evaluator
+    is_deep: bool
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         copies = []
         for value in await self.source.column(run, rows):
-            run.take(passing=run.examine(value))
-            copies.append(with_elements(value, copy))
+            if is_copied := self.is_deep or isinstance(value, Element):
+                run.take(passing=run.examine(value))
+            copies.append(with_elements(value, copy) if is_copied else value)
             await run.spend(2)
         return copies

@@ -87,6 +87,9 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
     ("clauses", "expected"),
     [
         ("RETURN n.v", [1, 2, 3]),
+        ("RETURN n['v'] + n {.*}.v", [2, 4, 6]),
+        (f"WITH value.n AS m SET m.v = 7 {AFTERWARDS} (t:T) RETURN t.v", [7, 7]),
+        (f"DETACH DELETE value.n {AFTERWARDS} (t:T) RETURN count(t)", [0]),
         ("RETURN properties(n).v + size(labels(n))", [2, 3, 4]),
         ("WITH * WHERE n.new RETURN i", [1, 2]),
         ("RETURN CASE WHEN i < 0 THEN number.v ELSE n.v END", [1, 2, 3]),
@@ -96,7 +99,7 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
 async def test_after_a_pattern_a_row_still_sees_its_own_dynamic_call(server, clauses, expected):
     call = """CALL apoc.cypher.doIt('MERGE (n:T {k: $i % 2}) ON CREATE SET n.new = true
         ON MATCH SET n.new = false SET n.v = $i RETURN n, 1 AS number', {i: i})
-        YIELD value WITH i, value.n AS n, value.number AS number"""
+        YIELD value WITH i, value, value.n AS n, value.number AS number"""
     pattern = "UNWIND [0] AS k MATCH (t:T {k: k})"
     assert await column(server, f"{call} {pattern} {clauses}") == expected
 
