@@ -43,12 +43,12 @@ class LivenessFile:
         self.is_lost = False
         """Another process has taken the folder for abandoned."""
         self._folder, self._pid = folder, os.getpid()
-        self._open = partial(open, NAME, opener=partial(os.open, mode=0o600, dir_fd=folder))
+        self._opener = partial(os.open, mode=0o600, dir_fd=folder)
         self._owner = f"{_pid_namespace()} {self._pid} {token_hex(8)} ".encode()
         self._closed = Event()
         self._thread: Thread | None = None
         try:
-            with self._open("xb") as file:
+            with open(NAME, "xb", opener=self._opener) as file:
                 file.write(self._content(0))
         except FileExistsError:
             raise
@@ -78,7 +78,7 @@ class LivenessFile:
         """Open the file each time, since a shared mount may publish a write only at the close."""
         with suppress(OSError):
             try:
-                with self._open("r+b") as file:
+                with open(NAME, "r+b", opener=self._opener) as file:
                     if file.read().startswith(self._owner):
                         file.seek(0)
                         file.write(self._content(count))
