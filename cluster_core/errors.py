@@ -138,6 +138,10 @@ class KotobaError(Exception):
     def __str__(self) -> str:
         return f"{self.detail} ({self.private})" if self.private else self.detail
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copy without the constructor, whose parameters differ from ``args`` in many classes."""
+        return Exception.__new__, (type(self), *self.args), self.__dict__
+
     def fields(self) -> dict[str, Any]:
         """Return ``code``, ``detail`` and the fields specific to that code."""
         return {"code": self.code, "detail": self.detail, **self.extra}

@@ -50,6 +50,9 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         self.rows[:] = map(row_from_json, self.rows)
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _with_decoded_rows, (asdict(self) | {"rows": []}, self.rows)
+
     def __iter__(self) -> Iterator[dict[str, Any]]:
         for row in self.rows:
             yield dict(zip(self.columns, row, strict=True))
@@ -112,6 +115,12 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
         if len(self.rows) != 1 or len(self.columns) != 1:
             raise ValueError(f"there are {len(self.rows)} rows of {len(self.columns)} columns")
         return self.rows[0][0]
+
+
+def _with_decoded_rows(fields: dict[str, Any], rows: list[list[Any]]) -> Table:
+    """Decoding a row again would take a map with the key ``/`` for a typed value."""
+    force_setattr(table := Table(**fields), "rows", rows)
+    return table
 
 
 def _is_within(index: int | slice, length: int) -> bool:

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import re
 from http import HTTPStatus
-from typing import ClassVar
+from typing import Any, ClassVar
 
 import msgspec
 
@@ -80,6 +80,10 @@ class KotobaError(Exception):
 
     retry_with: str | None = None
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copy without the constructor, whose parameters differ from ``args`` in most classes."""
+        return Exception.__new__, (type(self), *self.args), self.__dict__
+
 
 class Unreachable(KotobaError):
     """No server responded before the timeout, or a server's certificate is not trusted."""
@@ -89,6 +93,12 @@ class Unreachable(KotobaError):
         super().__init__(f"cannot reach {url}: {str(why) or type(why).__name__}")
         self.url = url
         self.why = why
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Leave out what ``why`` refers to: a socket, or a request with its credentials."""
+        why = type(self.why).__new__(type(self.why))
+        why.args = (str(self.why),)
+        return Exception.__new__, (type(self), *self.args), self.__dict__ | {"why": why}
 
 
 class Truncated(KotobaError):
