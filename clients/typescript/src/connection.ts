@@ -1,5 +1,6 @@
 /** HTTP transport: retries each request across servers until it succeeds or times out. */
 
+import { Admission } from "./admission.js";
 import {
   authorizationOf,
   type CredentialOptions,
@@ -85,6 +86,10 @@ export class Connection {
   readonly #token: CredentialOptions["token"];
   readonly #fetch: typeof fetch;
   readonly #onRetry: (reason: KotobaError) => void;
+  readonly #admission = new Admission();
+  #meeting: Promise<void> | undefined;
+  /** The running probe of each server, which all requests that wait for it share. */
+  readonly #probes = new Map<string, Promise<boolean>>();
 
   constructor(addresses: readonly string[], options: ConnectionOptions) {
     // `fetch` refuses such an address, with an error that contains the password.
@@ -101,16 +106,30 @@ export class Connection {
   }
 
   /** Sends a request with retries and returns the response body. Throws {@link KotobaError}. */
-  async ask(request: Request, patience: Patience): Promise<unknown> {
-    await this.meet(patience).catch((error: unknown) => {
-      if (!(error instanceof PasswordChangeRequired)) throw error; // this request may be the change
-    });
-    return this.#ask({ ...request, path: pathIn(this.database, request.path) }, patience);
+  ask(request: Request, patience: Patience): Promise<unknown> {
+    return this.#admission.run(async () => {
+      await this.meet(patience).catch((error: unknown) => {
+        if (!(error instanceof PasswordChangeRequired)) throw error; // this may be the change
+      });
+      return this.#ask({ ...request, path: pathIn(this.database, request.path) }, patience);
+    }, patience.signal);
   }
 
-  /** Discovers the cluster's servers, once, before the first request. */
+  /**
+   * Discovers the cluster's servers, once, before the first request. Concurrent calls wait for the
+   * first. If that is slow or fails, each tries for itself.
+   */
   async meet(patience: Patience): Promise<void> {
+    if (this.#meeting)
+      await sleep(Math.min(patience.timeoutMs, CONNECT_MS), patience.signal, this.#meeting);
     if (this.cluster.id) return;
+    this.#meeting = this.#discover(patience).finally(() => {
+      this.#meeting = undefined;
+    });
+    await this.#meeting;
+  }
+
+  async #discover(patience: Patience): Promise<void> {
     const status = (await this.#ask(STATUS, patience)) as ClusterStatus;
     const partition_count =
       (await this.#partitionCount(patience)) ?? status.partitions.partition_count;
@@ -204,7 +223,15 @@ export class Connection {
     }
   }
 
-  async #isAlive(url: string, signal: AbortSignal): Promise<boolean> {
+  /** A probe ends with the request that began it. The others then probe in their next interval. */
+  #isAlive(url: string, signal: AbortSignal): Promise<boolean> {
+    const probe =
+      this.#probes.get(url) ?? this.#probe(url, signal).finally(() => this.#probes.delete(url));
+    this.#probes.set(url, probe);
+    return probe;
+  }
+
+  async #probe(url: string, signal: AbortSignal): Promise<boolean> {
     try {
       return await watched(after(FROZEN_INTERVALS * PROBE_MS), signal, async (signal) => {
         const response = await this.#fetch(`${url}/livez`, { signal });
@@ -326,8 +353,12 @@ async function watched<T>(
   }
 }
 
-/** Waits for `ms`. Throws the reason of `signal` if it aborts. */
-export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+/** Waits for `ms`, or `until` a promise settles. Throws the reason of `signal` if it aborts. */
+export async function sleep(
+  ms: number,
+  signal?: AbortSignal,
+  until?: Promise<void>,
+): Promise<void> {
   signal?.throwIfAborted();
   await new Promise<void>((resolve) => {
     const done = (): void => {
@@ -336,6 +367,7 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
       resolve();
     };
     const timer = setTimeout(done, ms);
+    until?.then(done, done);
     signal?.addEventListener("abort", done);
   });
   signal?.throwIfAborted();

@@ -347,3 +347,25 @@ test("the path prefix of an address comes before every path", async () => {
   assert.ok(paths.includes("/graph/v1/operations"));
   assert.ok(paths.every((path) => path.startsWith("/graph/v1/")));
 });
+
+test("concurrent calls share one discovery, and long ones let a short one pass", async () => {
+  const seen = { discoveries: 0, running: 0, most: 0 };
+  let endLongCalls = (): void => {};
+  const mayEnd = new Promise<void>((resolve) => (endLongCalls = resolve));
+  const fetch = async (url: unknown): Promise<Response> => {
+    const path = new URL(String(url)).pathname;
+    seen.discoveries += Number(path === "/v1/status");
+    seen.most = Math.max(seen.most, ++seen.running);
+    await (path === "/long" ? mayEnd : null);
+    seen.running--;
+    return Response.json(STATUS);
+  };
+  const client = new Client(NODES, { fetch });
+  await Promise.all(Array.from({ length: 1_000 }, () => client.request("GET", "/short")));
+  assert.deepEqual([seen.discoveries, seen.most < 500], [1, true]);
+  const long = Array.from({ length: 200 }, () => client.request("GET", "/long"));
+  await client.request("GET", "/short");
+  assert.equal(seen.running, 200);
+  endLongCalls();
+  await Promise.all(long);
+});

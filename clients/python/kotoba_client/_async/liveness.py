@@ -20,7 +20,8 @@ from typing import Any, Final
 import httpcore
 import httpx
 
-from kotoba_client._async.world import Network
+from kotoba_client._async.pool import AsyncPool
+from kotoba_client._async.world import Event, Network, wait_for
 
 __all__ = ["FROZEN_S", "AsyncProbingTransport"]
 
@@ -44,9 +45,8 @@ class AsyncProbingTransport(httpx.AsyncHTTPTransport):
     def __init__(self, tls: ssl.SSLContext | None, idle_s: float) -> None:
         super().__init__(verify=tls or False, trust_env=False)
         self._backend = _Backend(tls)
-        self._pool = httpcore.AsyncConnectionPool(  # httpx has no argument for the backend
+        self._pool = AsyncPool(  # httpx has no argument for the pool or the backend
             ssl_context=tls,
-            max_connections=None,
             keepalive_expiry=idle_s,
             network_backend=self._backend,
             socket_options=_KEEP_ALIVE,
@@ -61,9 +61,10 @@ class _Backend(httpcore.AsyncNetworkBackend):
     """Opens connections, and probes servers on behalf of all of them."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self.probes: Final = httpcore.AsyncConnectionPool(tls, max_connections=None)
+        self.probes: Final = AsyncPool(ssl_context=tls)
         self._network = Network()
         self._answered_at: dict[str, float] = {}
+        self._probing: dict[str, Event] = {}
 
     async def connect_tcp(
         self,
@@ -77,9 +78,20 @@ class _Backend(httpcore.AsyncNetworkBackend):
         return _Stream(inner, self, "http", f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
 
     async def is_alive(self, url: str) -> bool:
-        """Probe ``url``, unless it has just answered the probe of another connection."""
-        if monotonic() - self._answered_at.get(url, 0.0) < QUIET_S:
+        """Probe ``url``, unless another connection is doing so, or has just had an answer."""
+        recent = monotonic() - QUIET_S
+        if self._answered_at.get(url, -inf) > recent:
             return True
+        if (probed := self._probing.setdefault(url, own := Event())) is not own:
+            await wait_for(probed, FROZEN_S - 2 * QUIET_S)
+            return self._answered_at.get(url, -inf) > recent
+        try:
+            return await self._probe(url)
+        finally:
+            del self._probing[url]
+            own.set()
+
+    async def _probe(self, url: str) -> bool:
         timeouts = dict.fromkeys(("connect", "write", "read"), FROZEN_S - 2 * QUIET_S)
         try:
             response = await self.probes.request("GET", url, extensions={"timeout": timeouts})

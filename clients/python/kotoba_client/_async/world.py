@@ -12,21 +12,29 @@ from collections.abc import (
     Callable,
     Iterable,
 )
+from contextlib import suppress
 from typing import TypeAlias, TypeVar
 
 import httpcore
 import httpx
 
-__all__ = ["Http", "Network", "Source", "each", "in_order", "sleep"]
+__all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
 
 T = TypeVar("T")
 R = TypeVar("R")
 
+Event: TypeAlias = asyncio.Event
 Http: TypeAlias = httpx.AsyncClient
 Network: TypeAlias = httpcore.AnyIOBackend
 Source: TypeAlias = Iterable[T] | AsyncIterable[T]
 
 sleep = asyncio.sleep
+
+
+async def wait_for(event: Event, timeout_s: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
 
 
 async def each(items: Source[T]) -> AsyncIterator[T]:

@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import httpx
 import msgspec
 
+from kotoba_client._sync.admission import Admission
 from kotoba_client._sync.liveness import FROZEN_S, ProbingTransport
-from kotoba_client._sync.world import Http, sleep
+from kotoba_client._sync.world import Event, Http, sleep, wait_for
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.errors import (
     Forbidden,
@@ -87,6 +88,8 @@ class Connection:
         self._seeing = Lock()
         """Keeps the session monotonic when threads share a client."""
         self._on_retry = on_retry
+        self._admission = Admission()
+        self._meeting: Event | None = None
         self._http = Http(transport=ProbingTransport(self.tls, IDLE_S), trust_env=False)
         self.sockets: set[ClientConnection] = set()
         """The open WebSockets of subscriptions."""
@@ -109,15 +112,29 @@ class Connection:
 
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:
         """Send a request with retries and return the successful response. Raises KotobaError."""
-        if timeout_s:  # a single attempt needs no server discovery
-            with suppress(PasswordChangeRequired):  # this request may be the change
-                self.meet(timeout_s)
-        return self._ask(request, timeout_s, path_in(self.database, request.path))
+        with self._admission.admitted():
+            if timeout_s:  # a single attempt needs no server discovery
+                with suppress(PasswordChangeRequired):  # this request may be the change
+                    self.meet(timeout_s)
+            return self._ask(request, timeout_s, path_in(self.database, request.path))
 
     def meet(self, timeout_s: float) -> None:
-        """Discover the cluster's servers, once, before the first request."""
+        """Discover the cluster's servers, once, before the first request.
+
+        Concurrent calls wait for the first. If that is slow or fails, each tries for itself.
+        """
+        if self._meeting is not None:
+            wait_for(self._meeting, min(timeout_s, CONNECT_S))
         if self.cluster.partition_count or self.cluster.id:  # a tenant is told no count
             return
+        self._meeting = meeting = Event()
+        try:
+            self._discover(timeout_s)
+        finally:
+            self._meeting = None
+            meeting.set()
+
+    def _discover(self, timeout_s: float) -> None:
         status = msgspec.json.decode((self._ask(STATUS, timeout_s, STATUS.path)).content)
         if self._database_path is not None:
             # This client may be about to create the database. A wrong count costs only redirects.

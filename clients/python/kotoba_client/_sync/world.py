@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -11,16 +12,21 @@ from typing import TypeAlias, TypeVar
 import httpcore
 import httpx
 
-__all__ = ["Http", "Network", "Source", "each", "in_order", "sleep"]
+__all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
 
 T = TypeVar("T")
 R = TypeVar("R")
 
+Event: TypeAlias = threading.Event
 Http: TypeAlias = httpx.Client
 Network: TypeAlias = httpcore.SyncBackend
 Source: TypeAlias = Iterable[T]
 
 sleep = time.sleep
+
+
+def wait_for(event: Event, timeout_s: float) -> None:
+    event.wait(timeout_s)
 
 
 def each(items: Source[T]) -> Iterator[T]:

@@ -1,0 +1,12 @@
+"""Admission of concurrent calls. Their number is that of the program's threads, so none waits."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager, nullcontext
+
+__all__ = ["Admission"]
+
+
+class Admission:
+    def admitted(self) -> AbstractContextManager[None]:
+        return nullcontext()
