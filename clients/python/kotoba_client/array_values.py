@@ -122,8 +122,12 @@ class Frame:
     def column(self, name: str) -> list[Any]:
         return _column(self._columns[name])
 
+    def columns(self, start: int, stop: int) -> dict[str, list[Any]]:
+        """Return the values of the rows from ``start`` to ``stop``, by column."""
+        return {name: _column(column[start:stop]) for name, column in self._columns.items()}
+
     def rows(self, start: int, stop: int) -> Iterator[dict[str, Any]]:
-        columns = {name: _column(column[start:stop]) for name, column in self._columns.items()}
+        columns = self.columns(start, stop)
         for at in range(min(stop, self._length) - start):
             yield {name: values[at] for name, values in columns.items()}
 
