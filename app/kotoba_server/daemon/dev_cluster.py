@@ -27,10 +27,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Literal
 
-import cluster_core
 from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
+from kotoba_server.import_path import python_path
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
 from kotoba_server.settings.memory import budget_of_each
@@ -435,9 +435,7 @@ def node_command(settings: Mapping[str, object]) -> list[str]:
 
 def node_environment() -> dict[str, str]:
     """Return an environment in which a child runs the same code but inherits no settings."""
-    roots = (Path(__file__).parents[2], Path(cluster_core.__file__).parents[1])
-    own = {"PYTHONPATH": os.pathsep.join(map(str, dict.fromkeys(roots))), "PYTHONUNBUFFERED": "1"}
-    return child_environment() | own
+    return child_environment() | {"PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1"}
 
 
 def _why_unready(client: Client, node: LocalNode) -> str | None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from threading import Thread
 from typing import IO, Any
+
+from kotoba_server.import_path import module_command
 
 __all__ = ["Child"]
 
@@ -24,7 +25,7 @@ class Child:
         self, module: str, log: IO[bytes] | None = None, shared: Sequence[int] = ()
     ) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "kotoba_server.daemon.child_main", module],
+            [*module_command("kotoba_server.daemon.child_main"), module],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,
