@@ -7,9 +7,23 @@ cache and ``sst.py`` writes and ingests SST files.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
 from cluster_core.storage.mvcc import newest, read_at, scan_at, scan_newest, versions
-from cluster_core.storage.rocks import RocksEngine
+
+if TYPE_CHECKING:
+    from cluster_core.storage.rocks import RocksEngine
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import the engine on demand. It needs POSIX, and ``kotoba`` only needs the key layout."""
+        if name != "RocksEngine":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from cluster_core.storage.rocks import RocksEngine
+
+        return RocksEngine
+
 
 __all__ = [
     "MemoryDisk",

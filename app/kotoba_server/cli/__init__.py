@@ -11,15 +11,15 @@ import os
 import re
 import sys
 from collections.abc import Iterable
-from importlib.util import find_spec
 from typing import Any, Final, NamedTuple
 
 import typer
 
 from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
-from kotoba_server.cli.output_encoding import escape_unencodable_output
+from kotoba_server.cli.output_encoding import escape_unencodable_output, use_utf8_in_pipes
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.platforms import is_posix, needs_posix
 from kotoba_server.process_tuning import tune_process
 
 __all__ = ["Used", "client", "run", "server", "used"]
@@ -31,12 +31,14 @@ _RENAMED: Final = CLI_WORDS | {
     old.replace("_", "-"): new.replace("_", "-") for old, new in SETTINGS.items()
 }
 
+_UsageError: Final[Any] = getattr(typer, "TyperException", None) or typer.BadParameter.__mro__[2]
+"""Before 0.27.2, Typer does not export the base of its errors, which is ``ClickException``."""
+
 
 def server() -> None:
     """The entry point of ``kotoba-cluster``."""
-    if sys.platform == "win32" or find_spec("resource") is None:
-        message = "a server needs Linux or macOS; on Windows, use WSL 2 or a container"
-        raise SystemExit(_complain("kotoba-cluster", message, 1))
+    if not is_posix():
+        raise SystemExit(_complain("kotoba-cluster", needs_posix("a server"), 1))
     tune_process()
     from kotoba_server.cli.server import server_app
 
@@ -46,6 +48,8 @@ def server() -> None:
 def client() -> None:
     """The entry point of ``kotoba``."""
     tune_process()
+    if not is_posix():
+        use_utf8_in_pipes()
     from kotoba_server.cli.client import client_app
 
     raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
@@ -57,7 +61,7 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     prepare()
     try:
         code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)
-    except typer.TyperException as error:
+    except _UsageError as error:
         told = _FROM_WITHIN.sub("", error.format_message()).rstrip(".")
         return _complain(
             name, _with_example(told, used(app, name, map(_current, arguments))), error.exit_code

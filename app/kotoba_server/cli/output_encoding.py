@@ -1,14 +1,15 @@
-"""Keeps output that the locale cannot encode from ending a command."""
+"""The encoding of the standard streams: the locale must neither end a command nor garble data."""
 
 from __future__ import annotations
 
 import codecs
 import io
 import json
+import os
 import sys
 from typing import Final
 
-__all__ = ["escape_unencodable_output"]
+__all__ = ["escape_unencodable_output", "use_utf8_in_pipes"]
 
 _HANDLER: Final = "kotoba-escape"
 
@@ -21,6 +22,18 @@ def escape_unencodable_output() -> None:
     codecs.register_error(_HANDLER, _escaped)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors=_HANDLER)
+
+
+def use_utf8_in_pipes() -> None:
+    """On Windows, replace the code page of redirected streams, unless the user chose an encoding.
+
+    It would garble a piped UTF-8 script without an error. A console has UTF-8 already.
+    """
+    if os.environ.get("PYTHONIOENCODING"):
+        return
+    for stream in (sys.stdin, sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper) and not stream.isatty():
+            stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
 def _escaped(error: UnicodeError) -> tuple[bytes, int]:

@@ -14,6 +14,7 @@ from kotoba_server.client_settings import ClientSettings, SettingError, option_o
 from kotoba_server.command_errors import CommandFailed, Misused, warn
 from kotoba_server.connection.credentials import Credentials, use_credentials
 from kotoba_server.connection.database import use_database, use_options
+from kotoba_server.platforms import is_posix, needs_posix
 
 if TYPE_CHECKING:
     from kotoba_server.standalone.openers import FolderOpener
@@ -53,6 +54,7 @@ def connect_folder(given: Mapping[str, Any], *, may_create: bool) -> Iterator[st
     """Like :func:`connect`, for ``--folder``. Variables with another cluster's login are unused."""
     from cluster_core.common.versioning.data_format import has_data
 
+    _require_posix()
     folder = given["folder"]
     if given.get("url"):
         raise Misused("--folder does not go with --url")
@@ -72,6 +74,7 @@ def connect_folder(given: Mapping[str, Any], *, may_create: bool) -> Iterator[st
 @contextmanager
 def held_open(folder: str, settings: Mapping[str, Any]) -> Iterator[FolderOpener]:
     """Keep the server of a folder running. Raises CommandFailed."""
+    _require_posix()
     from kotoba_server.standalone.folder import CannotOpen
     from kotoba_server.standalone.openers import FolderOpener
 
@@ -80,6 +83,11 @@ def held_open(folder: str, settings: Mapping[str, Any]) -> Iterator[FolderOpener
             yield opener
     except CannotOpen as error:
         raise CommandFailed(str(error)) from None
+
+
+def _require_posix() -> None:
+    if not is_posix():
+        raise CommandFailed(needs_posix("opening a folder"))
 
 
 def _repeated_options(

@@ -9,9 +9,7 @@ is ignored, the child ends when it next uses its socket.
 
 from __future__ import annotations
 
-import fcntl
 import os
-import resource
 import signal
 import socket
 import subprocess
@@ -24,6 +22,10 @@ from pathlib import Path
 from typing import Final
 
 from cluster_core.common.resources.resident import resident_bytes
+
+with suppress(ImportError):  # on Windows, ``kotoba`` imports this module but starts no worker
+    import fcntl
+    import resource
 
 __all__ = ["Child", "attach", "data_limit"]
 

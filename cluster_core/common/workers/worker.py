@@ -50,7 +50,8 @@ class Worker:
         self._purpose = purpose
         self._reset()
         atexit.register(self.stop)
-        os.register_at_fork(after_in_child=self._reset)
+        if hasattr(os, "register_at_fork"):  # on Windows, ``kotoba`` creates unused workers
+            os.register_at_fork(after_in_child=self._reset)
 
     def _reset(self) -> None:
         """A fork of a program that embeds a server has lost the thread, and must share no pipe."""

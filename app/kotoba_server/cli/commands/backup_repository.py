@@ -26,6 +26,7 @@ from kotoba_server.cli.commands.views import Notice, page, table
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.database import database
 from kotoba_server.importer.progress import metered
+from kotoba_server.platforms import is_posix, needs_posix
 
 __all__ = ["check", "expire", "print_rows", "show"]
 
@@ -34,6 +35,8 @@ T = TypeVar("T")
 
 def _repository(target: str) -> BackupRepository:
     """Open the target with the user's own permissions and credentials."""
+    if not is_posix() and ("://" not in target or target.startswith("file://")):
+        raise CommandFailed(needs_posix("using backups in a folder"))
     try:
         return BackupRepository(
             open_store(canonical(target if "://" in target else os.path.abspath(target)))

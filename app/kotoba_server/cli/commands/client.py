@@ -157,15 +157,14 @@ async def _follow(
 
 def read_argument(text: str) -> str:
     """Return the argument itself, the content of the file ``@name``, or stdin for ``-``."""
-    if text == "-":
-        return sys.stdin.read()
-    if text.startswith("@"):
-        try:
-            return Path(text[1:]).read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError) as error:
-            why = getattr(error, "strerror", None) or str(error)
-            raise CommandFailed(f"cannot read {text[1:]}: {why.lower()}", exit_code=2) from None
-    return text
+    if text != "-" and not text.startswith("@"):
+        return text
+    try:
+        return sys.stdin.read() if text == "-" else Path(text[1:]).read_text(encoding="utf-8")
+    except (OSError, UnicodeDecodeError) as error:
+        name = "stdin" if text == "-" else text[1:]
+        why = getattr(error, "strerror", None) or str(error)
+        raise CommandFailed(f"cannot read {name}: {why.lower()}", exit_code=2) from None
 
 
 @contextmanager

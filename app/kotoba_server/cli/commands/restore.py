@@ -30,6 +30,7 @@ from kotoba_server.importer.loading.restore_progress import (
     watch,
 )
 from kotoba_server.importer.progress import metered
+from kotoba_server.platforms import is_posix
 
 __all__ = ["begin", "follow", "go_on", "show"]
 
@@ -41,7 +42,9 @@ _CATALOGUE_S: Final = 120.0
 
 def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> None:
     """Start a restore, and return when it is done."""
-    body = {"target": target if "://" in target else os.path.abspath(target), **options}
+    # The servers read the target, so Windows must not add a drive to it.
+    is_local = "://" not in target and is_posix()
+    body = {"target": os.path.abspath(target) if is_local else target, **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
     if status.get("is_unprotected"):
         warn(

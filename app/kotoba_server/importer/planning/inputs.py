@@ -10,6 +10,7 @@ from __future__ import annotations
 import codecs
 import csv
 import io
+import os
 import re
 import shlex
 from collections.abc import Sequence
@@ -192,7 +193,8 @@ def _format_of(path: Path, options: ImportOptions) -> str:
 def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
     """Split ``Person:Author=people.csv``, unless that whole name matches a file."""
     before, equals, after = text.partition("=")
-    if not equals or Path(text).exists() or ("/" in before and any(iglob(text, recursive=True))):
+    has_folder = "/" in before or os.sep in before
+    if not equals or Path(text).exists() or (has_folder and any(iglob(text, recursive=True))):
         return (), Path(text)
     labels = tuple(label for label in before.split(":") if label)
     if kind == "edges" and len(labels) > 1:
