@@ -126,6 +126,9 @@ def shared_trust_store() -> Iterator[None]:
 def shared_route_signatures() -> Iterator[None]:
     """Analyze each endpoint's signature and responses once. FastAPI does so per application."""
     name = "_build_dependant_with_parameterless_dependencies"
+    if not hasattr(routing, name):  # an older release
+        yield
+        return
     shared = lru_cache(1_024)(getattr(routing, name))
     response_field = lru_cache(4_096)(routing.create_model_field)
 

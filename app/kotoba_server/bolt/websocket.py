@@ -17,10 +17,12 @@ from http import HTTPStatus
 from typing import Any, Final
 
 import orjson
+from websockets.exceptions import SecurityError
 from websockets.frames import CloseCode, Frame, Opcode
 from websockets.http11 import Request, Response
 from websockets.protocol import SEND_EOF, State
 from websockets.server import ServerProtocol
+from websockets.version import version as websockets_version
 
 from kotoba_server.client_settings import TOKEN_BYTES_MAX
 from kotoba_server.gateway.access import attach_caller
@@ -48,6 +50,24 @@ NOT_HTTP: Final = (
 )
 
 
+class _Protocol15(ServerProtocol):
+    """Applies ``max_size`` to each frame. websockets 15 can only apply it to a whole message."""
+
+    cur_size: int | None
+
+    def recv_frame(self, frame: Frame) -> None:
+        super().recv_frame(frame)
+        if self.cur_size is not None:
+            self.cur_size = 0
+
+
+def _new_protocol() -> ServerProtocol:
+    """Return a protocol that limits the size of frames, but not of messages."""
+    if websockets_version.startswith("15."):
+        return _Protocol15(max_size=FRAME_BYTES_MAX)
+    return ServerProtocol(max_size=(None, FRAME_BYTES_MAX))
+
+
 class WebSocketTransport:
     """Frames what is written to it, and passes the payloads of the input to ``receive``."""
 
@@ -63,7 +83,7 @@ class WebSocketTransport:
         self._receive = receive
         self._is_authenticated = is_authenticated
         self._loop = asyncio.get_running_loop()
-        self._protocol = ServerProtocol(max_size=(None, FRAME_BYTES_MAX))
+        self._protocol = _new_protocol()
         self._backlog = bytearray()
         self._head_bytes = 0
         self._is_reading = True
@@ -123,6 +143,10 @@ class WebSocketTransport:
         events = protocol.events_received()
         if protocol.state is State.CONNECTING and not protocol.eof_sent:
             self._open(events[0] if events else None, len(data))
+        elif protocol.handshake_exc and isinstance(protocol.handshake_exc.__cause__, SecurityError):
+            # Older releases of websockets would close without a response.
+            status = HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE
+            self._socket.write(protocol.reject(status, "The headers are too large\n").serialize())
         frames = [event for event in events if isinstance(event, Frame)]
         if protocol.state is State.OPEN:
             self._deliver(frames)

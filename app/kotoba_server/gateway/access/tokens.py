@@ -33,6 +33,9 @@ TOKENS_MAX: Final = 4_096
 NAME_CHARACTERS_MAX: Final = 255
 """The limit on ``sub`` in OpenID Connect Core 1.0, section 2."""
 
+_DECODER: Final = jwt.PyJWT({"enforce_minimum_key_length": True})
+"""PyJWT 2.11 ignores this option in a call of ``decode``."""
+
 
 class VerifiedToken(NamedTuple):
     """A token with a valid signature, which may have expired."""
@@ -97,7 +100,7 @@ class SingleSignOn:
             if algorithm not in key.algorithms:
                 continue
             try:
-                claims = jwt.decode(
+                claims = _DECODER.decode(
                     text,
                     key.by_algorithm[algorithm],
                     [algorithm],
@@ -108,7 +111,6 @@ class SingleSignOn:
                         "require": ["iss", audience_claim, "exp", "sub"],
                         "verify_aud": audience_claim == "aud",  # _provider_of checks any other
                         "verify_exp": False,  # each request checks it
-                        "enforce_minimum_key_length": True,
                     },
                 )
             except jwt.InvalidSignatureError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -33,6 +34,8 @@ def read(source: Source, raw: Stream) -> Table:
     require_no_gzip(raw, "Parquet")
     with translated_errors("Parquet"):
         metadata = pq.read_metadata(raw)
+        if pa.__version__.startswith("25."):
+            metadata = _without_fixed_sizes(metadata)
         content_bytes = sum(
             max(chunk.total_uncompressed_size, _VALUE_BYTES * chunk.num_values)
             for chunk in _chunks(metadata)
@@ -59,6 +62,36 @@ def row_count(path: Path) -> int:
             return int(pq.read_metadata(raw).num_rows)
     except (pa.ArrowException, OSError, UnicodeDecodeError):
         return 0
+
+
+def _without_fixed_sizes(metadata: Any) -> Any:
+    """Declare lists of a fixed size as plain lists. pyarrow 25 cannot read one that is null.
+
+    Only the Arrow schema in the footer knows the size, and pyarrow cannot edit a footer.
+    """
+    stored = (metadata.metadata or {}).get(b"ARROW:schema")
+    if stored is None:
+        return metadata
+    declared = schema = metadata.schema.to_arrow_schema()
+    for place, field in enumerate(declared):
+        if pa.types.is_fixed_size_list(field.type):
+            schema = schema.set(place, field.with_type(pa.list_(field.type.value_field)))
+    if schema is declared:
+        return metadata
+    metadata.write_metadata_file(written := pa.BufferOutputStream())
+    footer = written.getvalue().to_pybytes()[4:-8]
+    footer = footer.replace(_thrift_string(stored), _thrift_string(b64encode(schema.serialize())))
+    file = b"PAR1" + footer + len(footer).to_bytes(4, "little") + b"PAR1"
+    return pq.read_metadata(pa.BufferReader(file))
+
+
+def _thrift_string(text: bytes) -> bytes:
+    """Prefix the length as a varint."""
+    length, prefix = len(text), bytearray()
+    while length >= 0x80:
+        prefix.append(length & 0x7F | 0x80)
+        length >>= 7
+    return bytes((*prefix, length)) + text
 
 
 def _chunks(metadata: Any) -> Iterator[Any]:
