@@ -11,6 +11,7 @@ PINS := -c constraints.txt --build-constraint constraints.txt
 PINNED := install --quiet --disable-pip-version-check $(PINS)
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
+LOWEST := .venv/lowest
 AUDIT := .venv/audit
 DOCS := .venv/docs
 DOCS_READY := $(DOCS)/.ready
@@ -26,6 +27,13 @@ HASH_SEED ?= 0
 SEEDED := PYTHONHASHSEED=$(HASH_SEED) $(BIN)/python
 PYTEST := $(SEEDED) -m pytest --durations 10
 PARALLEL := -n 2 --dist worksteal
+LOWEST_PYTEST := PYTHONHASHSEED=$(HASH_SEED) $(LOWEST)/bin/python -m pytest $(PARALLEL)
+TELEMETRY_TESTS := tests/app/gateway/test_traces.py
+# Slow tests that depend on the libraries for WebSockets, Arrow, search, TLS and the command line.
+LIBRARY_TESTS := tests/app/bolt/test_websocket.py tests/app/importer tests/app/peers/test_mutual_tls.py \
+  $(addprefix tests/app/cli/test_,command_lines.py export_formats.py export_sources.py starting.py windows.py) \
+  $(addprefix tests/clients/python/test_,closing.py conversions.py loading.py secure_cluster.py) \
+  tests/app/gateway/test_feed_processes.py tests/cluster_core/search/test_text_structure.py
 REAL_TIME := $(PYTEST) $(PARALLEL) --ignore=tests/simulation
 # At the lowest priority, a test may wait long for a core.
 VIRTUAL_TIME := $(PYTEST) $(PARALLEL) --timeout 3600 tests/simulation
@@ -45,7 +53,7 @@ BASE ?= HEAD
 REGRESSION_SEEDS ?= --regressions
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-kubernetes test-newest-python test-unpinned explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-kubernetes test-newest-python test-unpinned test-lowest test-beside explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -62,6 +70,8 @@ help:
 	@echo "  make test-install     try the installation instructions; test-containers tries those for Docker"
 	@echo "  make test-kubernetes  try the Helm chart in pods, on the cluster that KOTOBA_TEST_KUBE_CONTEXT names"
 	@echo "  make test-unpinned    the quick tests on Python 3.14, with the newest allowed version of each package"
+	@echo "  make test-lowest      the quick tests on Python 3.11, with the oldest allowed version of each library"
+	@echo "  make test-beside      resolve and run the package beside the current releases of popular libraries"
 	@echo "Search for faults"
 	@echo "  make explore          the randomized tests, with fresh seeds"
 	@echo "  make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
@@ -151,7 +161,7 @@ test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
-	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-kubernetes test-newest-python test-unpinned)
+	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-kubernetes test-newest-python test-unpinned test-lowest test-beside)
 
 all-virtual-time:
 	@nice -n 19 $(MAKE) -j 1 $(addprefix stage-,sim-ci tck-all full-virtual-time)
@@ -202,6 +212,25 @@ else
 	rm -rf .venv/unpinned
 	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/unpinned PINS=
 endif
+
+# Only the oldest Python has wheels of the oldest libraries. Extras raise some bounds, so they come last.
+test-lowest: $(READY) $(CLIENTS_READY) $(DASHBOARD)
+ifeq ($(shell command -v python3.11),)
+	@$(call waived_or_fail,python3.11,python3.11 is not on the PATH)
+else
+	rm -rf $(LOWEST)
+	$(BIN)/python -m tests.lowest_versions > $(LOWEST).txt
+	@$(MAKE) --no-print-directory $(LOWEST)/.ready PYTHON=python3.11 VENV=$(LOWEST) PINS="-c $(LOWEST).txt"
+	$(LOWEST_PYTEST) -m "not slow" $(addprefix --ignore=,$(TELEMETRY_TESTS))
+	$(LOWEST_PYTEST) -m slow $(LIBRARY_TESTS)
+	$(BIN)/python -m tests.lowest_versions neo4j telemetry > $(LOWEST).txt
+	$(LOWEST)/bin/python -m pip install --quiet --disable-pip-version-check -r $(LOWEST).txt
+	$(LOWEST_PYTEST) $(TELEMETRY_TESTS) tests/app/importer/test_bolt_source.py tests/app/cli/test_bolt_import.py
+endif
+
+test-beside: $(READY)
+	@$(PIP) $(PINNED) --group resolver
+	$(PYTEST) -n 0 tests/installed/test_other_libraries.py
 
 explore: HASH_SEED := random
 explore: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)

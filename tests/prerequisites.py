@@ -32,6 +32,7 @@ PREREQUISITES: Final = {
     "nginx": "nginx, with its stream module",
     "pods": "a Kubernetes cluster for tests and two images, as in docs/internals/testing.md",
     "prometheus": "Prometheus, with promtool",
+    "python3.11": "Python 3.11, as python3.11 on the PATH",
     "python3.14": "Python 3.14, as python3.14 on the PATH",
     "root": "root, with mount, unshare and ip",
     "system-python": "Python 3.11 or newer with venv, installed in the system",
@@ -40,7 +41,7 @@ PREREQUISITES: Final = {
     "wrk": "the load generator wrk",
     "zsh": "the Z shell",
 }
-"""By the name that waives each. The Makefile checks ``tck`` and ``python3.14``."""
+"""By the name that waives each. The Makefile checks ``tck`` and the two Pythons."""
 
 WAIVED: Final = "waived: "
 """Starts the reason of every skip that is allowed."""

@@ -1,11 +1,17 @@
-"""Tests that the supported systems and Python versions are stated consistently."""
+"""Tests that the supported systems, Python versions and libraries are stated consistently."""
 
 import re
 import subprocess
 import sys
 import tomllib
+from itertools import chain
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.version import Version
 
 from tests.documents import ROOT
+from tests.lowest_versions import lowest
 
 
 def test_the_readme_and_the_makefile_name_the_python_versions_of_the_package():
@@ -25,3 +31,18 @@ def test_a_server_on_a_system_without_posix_modules_says_what_it_needs(tmp_path)
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 1
     assert re.fullmatch(r"kotoba-cluster: a server needs Linux or macOS; .*\n", ended.stderr)
+
+
+@pytest.mark.parametrize("name", ["pyproject.toml", "clients/python/pyproject.toml"])
+def test_each_library_has_a_lower_bound_and_an_upper_one_only_with_a_reason(name):
+    text = (ROOT / name).read_text()
+    project = tomllib.loads(text)["project"]
+    for line in chain(project["dependencies"], *project["optional-dependencies"].values()):
+        assert lowest([line])
+        if any(bound.operator != ">=" for bound in Requirement(line).specifier):
+            assert re.search(rf'"{re.escape(line)}", +# capped: \w', text), line
+
+
+def test_an_extra_raises_a_lower_bound():
+    lines = ["a[b]>=2,<3", "c>=0.9", "c>=0.10", "a>=1"]
+    assert lowest(lines) == {"a": Version("2"), "c": Version("0.10")}

@@ -33,7 +33,8 @@ jobs:
           ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch')
           && '["run"]'
           || '["run", "explore", "run-all full-real-time", "run-all full-virtual-time", "run-all tck-all",
-          "run-all test-install", "run-all test-newest-python", "run-all test-unpinned"]') }}
+          "run-all test-install", "run-all test-newest-python", "run-all test-unpinned",
+          "run-all test-lowest", "run-all test-beside"]') }}
     # Tests mount file systems and create network namespaces, as root on Debian.
     container:
       image: debian:12
