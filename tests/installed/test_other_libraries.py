@@ -86,7 +86,7 @@ def current(library: str) -> str:
 
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_the_package_resolves_with_the_current_release(library: str) -> None:
-    resolve(current(library), *requirements(["neo4j"]))
+    resolve(current(library), *requirements())
 
 
 def test_the_readme_and_a_streamlit_page_run_beside_other_libraries(tmp_path: Path) -> None:
