@@ -13,7 +13,6 @@ from typing import Any, Final
 import pyarrow as pa
 import pytest
 import typer
-from pyarrow import feather
 
 from kotoba_client import Client
 from kotoba_server.cli.client import client_app
@@ -196,7 +195,9 @@ def test_the_commands_that_talk_to_a_server_work(
     url, values = cluster
     for name, content in FILES.items():
         (tmp_path / name).write_text(content, encoding="utf-8")
-    feather.write_feather(pa.table({"name": ["Bath"]}), tmp_path / "towns.arrow")
+    table = pa.table({"name": ["Bath"]})
+    with pa.ipc.new_file(tmp_path / "towns.arrow", table.schema) as file:
+        file.write_table(table)
     write_workbook(tmp_path / "towns.ods")
     failures = []
     for line in SESSION.strip().splitlines():

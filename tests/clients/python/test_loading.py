@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import warnings
+
 import numpy as np
 import pandas as pd
 import polars as pl
@@ -64,7 +66,10 @@ def test_a_frame_round_trips(db, label, kind) -> None:
             "vector": list(np.eye(3)),
         }
     )
-    assert db.load_nodes(kind(frame), label) == LoadResult(created=3)
+    with warnings.catch_warnings():  # pyarrow 25 uses what pandas 3.1 deprecates
+        warnings.filterwarnings("ignore", "Series.values returning an ndarray")
+        converted = kind(frame)
+    assert db.load_nodes(converted, label) == LoadResult(created=3)
     found = db.find_nodes(label, order_by="id").to_pandas()
     pd.testing.assert_frame_equal(found[frame.columns], frame)
 
