@@ -44,6 +44,7 @@ from cluster_core.scan.results import (
 from cluster_core.scan.scans import count, find
 from cluster_core.scan.scatter_gather import Hop, ScatterGather, decode_rows
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
+from cluster_core.scan.unique_seeks import Seek
 from cluster_core.storage import keys
 
 __all__ = ["NO_KEY_LOOKUPS", "GatherFactory", "execute"]
@@ -61,11 +62,12 @@ async def execute(
     deadline: float,
     sought: Mapping[Digest, KeyLookup] = NO_KEY_LOOKUPS,
     gather_of: GatherFactory = ScatterGather,
+    seek: Seek | None = None,
 ) -> QueryResult:
     """Execute ``query`` on the snapshot ``point``, until ``deadline`` in event-loop time.
 
     ``sought`` maps placeholder digests to unique keys. A query with a cursor must use the point
-    that ``cursor_timestamp`` returns.
+    that ``cursor_timestamp`` returns. ``seek`` answers a find or a count from a unique index.
 
     Raises InvalidRequest, NotFound (neighbours, history), TooLarge (a limit was reached and a
     partial result would mislead), OutcomeUnknown at the deadline, ReadAgain (retry at its
@@ -78,7 +80,7 @@ async def execute(
         async with asyncio.timeout_at(deadline):
             if sought:
                 query = await resolve_keys(query, sought, gather)
-            answer = await _answer(query, gather)
+            answer = await _answer(query, gather, seek)
     except TimeoutError:
         detail = "the query exceeded timeout_ms"
         raise OutcomeUnknown(detail, bound="timeout_ms") from None
@@ -101,14 +103,14 @@ async def execute(
     )
 
 
-async def _answer(query: Query, gather: ScatterGather) -> ResultBuilder:
+async def _answer(query: Query, gather: ScatterGather, seek: Seek | None) -> ResultBuilder:
     match query:
         case Get():
             return await _get(query, gather)
         case FindNodes() | FindEdges():
-            return await find(query, gather)
+            return await find(query, gather, seek)
         case Count():
-            return await count(query, gather)
+            return await count(query, gather, seek)
         case Traverse():
             return await traverse(query, gather)
         case ShortestPath():

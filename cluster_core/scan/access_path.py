@@ -1,7 +1,8 @@
 """Access path selection: the rule-based planner that chooses an index for a JSON query.
 
 It uses no statistics, so the choice depends only on the query's shape and ``explain`` can be
-understood without knowing the data. In order of preference:
+understood without knowing the data. A seek in a **unique index** (``unique_seeks.py``) comes first.
+Otherwise, in order of preference:
 
 1. A **property index** on one of the query's labels whose property the condition bounds (through
    ``and``, and through ``or`` if every branch bounds it). The tightest bound wins: single values
@@ -48,8 +49,9 @@ from cluster_core.scan.ranges import (
     required_substring,
 )
 from cluster_core.scan.tasks import Access
+from cluster_core.scan.unique_seeks import Seek
 
-__all__ = ["Explanation", "choose_access", "explain", "labels_of"]
+__all__ = ["Explanation", "choose_access", "explain", "explain_seek", "labels_of"]
 
 _SUBSTRING: Final = 1
 _HALF_OPEN: Final = 2
@@ -194,6 +196,21 @@ def _kind_of(access: Access) -> Literal["property_index", "label_index", "scan"]
     if access.index:
         return "property_index"
     return "label_index" if access.label or access.every_label else "scan"
+
+
+def explain_seek(seek: Seek) -> Explanation:
+    """Return the plan of a query that a unique index answers. It reads keys, not ranges."""
+    query = seek.query
+    return Explanation(
+        kind="count" if isinstance(query, Count) else "find_nodes",
+        access="property_index",
+        index=seek.name,
+        ranges=None,
+        filter=True,
+        records_read=True,
+        order=None if isinstance(query, Count) else "sort" if query.order_by else "place",
+        partitions=None,
+    )
 
 
 def explain(query: Query, indexes: Sequence[IndexDefinition], partition_count: int) -> Explanation:

@@ -36,7 +36,7 @@ from cluster_core.scan.task_context import PAUSE_AFTER, RecordFilter, TaskContex
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 from cluster_core.storage import keys
 
-__all__ = ["count", "scan", "scan_position"]
+__all__ = ["Groups", "count", "groups_of", "scan", "scan_position"]
 
 _pack_u16: Final = Struct(">H").pack
 
@@ -314,7 +314,7 @@ async def count(task: CountTask, work: TaskContext) -> CountResult:
 
 async def _count(task: CountTask, work: TaskContext) -> CountResult:
     """Count at about 1 µs per entity from the index alone, or 7 µs if records are read."""
-    groups = _Groups(task.groups_max, work.budget.bytes)
+    groups = Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
     for partition in partitions_to_scan(task, work):
         await work.settle_all(partition, _scope_of(task))
@@ -328,7 +328,7 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
     return CountResult(work.scanned, groups.counted())
 
 
-class _Groups:
+class Groups:
     """Hash aggregation: a count for each group value, bounded in number and size."""
 
     def __init__(self, count_max: int, size_max: int) -> None:
@@ -366,7 +366,7 @@ class _Groups:
 
 
 def _enter_records(
-    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+    task: CountTask, partition: int, groups: Groups, work: TaskContext
 ) -> Iterator[None]:
     """Count from records. Like all generators here, it never waits and yields often."""
     wanted = _filter_of(task, work)
@@ -376,13 +376,13 @@ def _enter_records(
             groups.add(_NULL, None, len(found))
         elif task.group_by is not None:
             for _, record in found:
-                for value in _groups(task.group_by, record):
+                for value in groups_of(task.group_by, record):
                     groups.add(order_key(value), value)
         yield
 
 
 def _enter_entries(
-    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+    task: CountTask, partition: int, groups: Groups, work: TaskContext
 ) -> Iterator[None]:
     if task.group_by == task.access.property_name:
         yield from _enter_values(task, partition, groups, work)
@@ -397,7 +397,7 @@ def _enter_entries(
 
 
 def _enter_values(
-    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+    task: CountTask, partition: int, groups: Groups, work: TaskContext
 ) -> Iterator[None]:
     """Count from the index. One record gives a key's value, unless the key is truncated."""
     access = task.access
@@ -414,7 +414,7 @@ def _enter_values(
         yield
 
 
-def _groups(group_by: str, record: bytes) -> Sequence[Value]:
+def groups_of(group_by: str, record: bytes) -> Sequence[Value]:
     """Return the groups that an entity belongs to; there is at least one."""
     if group_by == GROUP_BY_LABEL:
         return record_labels(record) or (None,)

@@ -34,6 +34,7 @@ from cluster_core.scan.scatter_gather import (
 )
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
+from cluster_core.scan.unique_seeks import Seek, count_by_seek, scan_by_seek
 
 __all__ = ["count", "find", "id_range", "stream"]
 
@@ -49,15 +50,18 @@ class _Found(NamedTuple):
     size: int
 
 
-async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBuilder:
-    """Return one page.
+async def find(
+    query: FindNodes | FindEdges, gather: ScatterGather, seek: Seek | None = None
+) -> ResultBuilder:
+    """Return one page. ``seek`` takes the place of the scan.
 
     Rows that a server withheld sort after its last returned row, so rows of other servers beyond
     that point are left for the next page.
     """
     place_of = _placing(query, gather)
     after = await _begin(query, gather)
-    results = await _scan_all(query, gather, after)
+    sought = None if seek is None else await scan_by_seek(seek, gather, after)
+    results = await _scan_all(query, gather, after) if sought is None else [sought]
     found: list[_Found] = []
     horizons: list[bytes] = []
     for result in results:
@@ -316,8 +320,7 @@ async def id_range(
     return found
 
 
-async def count(query: Count, gather: ScatterGather) -> ResultBuilder:
-    """A truncated count is a lower bound."""
+async def _count_all(query: Count, gather: ScatterGather) -> list[CountResult]:
     kind = VERTEX if query.of == "nodes" else EDGE
     labels = list(query.labels) if query.label is None else [query.label]
     groups_max = gather.limits.query_rows_max
@@ -331,9 +334,17 @@ async def count(query: Count, gather: ScatterGather) -> ResultBuilder:
         CountResult,
     )
     _note_index(gather, access, any(result.refused for _, result in asked))
-    bounds = {result.bound for _, result in asked}
+    return [result for _, result in asked]
+
+
+async def count(query: Count, gather: ScatterGather, seek: Seek | None = None) -> ResultBuilder:
+    """A truncated count is a lower bound. ``seek`` takes the place of the scan."""
+    sought = None if seek is None else await count_by_seek(seek, gather)
+    results = await _count_all(query, gather) if sought is None else [sought]
+    groups_max = gather.limits.query_rows_max
+    bounds = {result.bound for result in results}
     counts: dict[bytes, tuple[Value, int]] = {}
-    for _, result in asked:
+    for result in results:
         for value, number in result.groups:
             key = order_key(value)
             counts[key] = (value, counts.get(key, (value, 0))[1] + number)

@@ -39,11 +39,12 @@ from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NO_KEY_LOOKUPS, GatherFactory, execute
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.scan.access_path import Explanation, explain, labels_of
+from cluster_core.scan.access_path import Explanation, explain, explain_seek, labels_of
 from cluster_core.scan.cursor import cursor_timestamp
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.plan import Get, History, Query, check_query
 from cluster_core.scan.results import QueryResult, ServedConsistency, Statistics, VersionRow
+from cluster_core.scan.unique_seeks import Seek, choose_seek
 
 __all__ = ["Queries"]
 
@@ -153,9 +154,10 @@ class Queries:
             snapshot, given = await self._snapshot(freshness, pinned, deadline)
             point = snapshot.point
             complete = self._complete(point)
+            seek = None if point.skip_intents else self._seek(query, point.timestamp)
             try:
                 result = await execute(
-                    query, self._reads, point, self._limits, deadline, sought, self._gather_of
+                    query, self._reads, point, self._limits, deadline, sought, self._gather_of, seek
                 )
             except ReadAgain as again:
                 # A transaction committed above this snapshot, and its client may have been
@@ -192,9 +194,19 @@ class Queries:
         )
         check_query(query, self._limits)
         pinned = cursor_timestamp(query) if as_of is None else as_of
+        if (seek := self._seek(query, pinned)) is not None:
+            return explain_seek(seek)
         known = self._reads.indexes(labels_of(query))
         usable = [one for one in known if pinned is None or one.since <= pinned]
         return explain(query, usable, self._reads.partitions.count)
+
+    def _seek(self, query: Query, timestamp: Timestamp | None) -> Seek | None:
+        """The seek in a unique index that was ready at ``timestamp``, or is ready now."""
+        if not (labels := labels_of(query)):
+            return None
+        ready = self._indexes.ready_on(labels)
+        usable = [index for index in ready if timestamp is None or index.since <= timestamp]
+        return choose_seek(query, usable, self._limits.query_scanned_max)
 
     async def lasting(
         self, freshness: Freshness, as_of: Timestamp | None, deadline: float
