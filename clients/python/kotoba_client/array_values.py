@@ -14,6 +14,7 @@ from types import NoneType
 from typing import Any, Final
 from uuid import UUID
 
+from kotoba_client.remembered_types import notes_by_name, notes_on
 from kotoba_client.temporal import Native, Temporal
 
 __all__ = ["Frame", "is_float_array", "named_values", "to_python", "without_nan"]
@@ -54,6 +55,8 @@ def to_python(value: Any) -> Any:
     if _is_frame(value):
         frame = Frame(value)
         return list(frame.rows(0, len(frame)))
+    if _is(value, "pandas", "Series") and isinstance(value.name, str) and notes_by_name(value):
+        return Frame(value.to_frame()).column(value.name)
     return _column(value) if _is_column(value) else value
 
 
@@ -70,7 +73,11 @@ def named_values(values: Any) -> Mapping[str, Any]:
     if type(values) is dict:
         return values
     if _is(values, "pandas", "Series"):
-        return dict(zip(values.index, _column(values), strict=True))
+        notes = notes_by_name(values)
+        return {
+            name: notes[name].restore([value], [values.name])[0] if name in notes else value
+            for name, value in zip(values.index, _column(values), strict=True)
+        }
     return values or {}
 
 
@@ -92,7 +99,8 @@ def _is_nan(value: Any) -> bool:
 class Frame:
     """A pandas or polars DataFrame, or an Arrow table, read as rows of Python values.
 
-    NaN counts as missing. The named levels of a pandas index count as columns.
+    NaN counts as missing. The named levels of a pandas index count as columns. A frame from
+    ``to_pandas`` gives its original values (:mod:`kotoba_client.remembered_types`).
     """
 
     def __init__(self, data: Any) -> None:
@@ -115,16 +123,32 @@ class Frame:
                 raise ValueError(f"{count} columns are named {name!r}")
         self._columns = {str(name): column for name, column in columns}
         self._length = len(data)
+        self._notes = notes_on(data) if _is(data, "pandas", "DataFrame") else {}
+        self._index = data.index if self._notes else ()
 
     def __len__(self) -> int:
         return self._length
 
     def column(self, name: str) -> list[Any]:
-        return _column(self._columns[name])
+        return self._slice(name, 0, self._length)
+
+    def first_value(self, name: str) -> Any:
+        """Return the first value of a column that is not missing, if there is one."""
+        start, stop = 0, 1
+        while start < self._length:
+            for value in self._slice(name, start, stop):
+                if value is not None:
+                    return value
+            start, stop = stop, 4 * stop
+        return None
+
+    def _slice(self, name: str, start: int, stop: int) -> list[Any]:
+        values, note = _column(self._columns[name][start:stop]), self._notes.get(name)
+        return values if note is None else note.restore(values, self._index[start:stop])
 
     def columns(self, start: int, stop: int) -> dict[str, list[Any]]:
         """Return the values of the rows from ``start`` to ``stop``, by column."""
-        return {name: _column(column[start:stop]) for name, column in self._columns.items()}
+        return {name: self._slice(name, start, stop) for name in self._columns}
 
     def rows(self, start: int, stop: int) -> Iterator[dict[str, Any]]:
         columns = self.columns(start, stop)

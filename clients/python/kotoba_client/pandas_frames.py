@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from kotoba_client.column_types import TemporalColumn, column_type, temporal_column
 from kotoba_client.extras import require
+from kotoba_client.remembered_types import remember_types
 from kotoba_client.temporal import Temporal
 
 __all__ = ["pandas_frame"]
@@ -21,7 +22,9 @@ _NAT: Final = -(1 << 63)
 def pandas_frame(columns: Mapping[str, Sequence[Any]]) -> Any:
     """Return a ``pandas.DataFrame`` of decoded Cypher values, given by column."""
     pd = require("pandas", "pandas")
-    return pd.DataFrame({name: _series(pd, values) for name, values in columns.items()})
+    frame = pd.DataFrame({name: _series(pd, values) for name, values in columns.items()})
+    remember_types(frame, columns)
+    return frame
 
 
 def _series(pd: Any, values: Sequence[Any]) -> Any:
