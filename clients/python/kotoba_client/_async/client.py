@@ -9,6 +9,7 @@ from kotoba_client._async.administration import AsyncAdministration
 from kotoba_client._async.base import listed
 from kotoba_client._async.loading import ensure_unique_index, find_ends, load
 from kotoba_client._async.reads import AsyncReads
+from kotoba_client._async.replaced_dates import warn_of_replaced_dates
 from kotoba_client._async.statements import AsyncStatements
 from kotoba_client._async.writes import AsyncWrites
 from kotoba_client.array_values import Frame
@@ -58,6 +59,7 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
             raise ValueError("a key identifies a node within a label, so give a label")
         if key:
             await ensure_unique_index(self, labels[0], key, self._timeout_s)
+            await warn_of_replaced_dates(self, frame, labels[0], key)
         rows, subject = NodeRows(labels, key), f"{':'.join(labels)} nodes".lstrip()
         return await load(
             self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
@@ -90,6 +92,8 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         require_columns(frame, [source, target, *key])
         columns = [(source, _node_key(source_key)), (target, _node_key(target_key or source_key))]
         ends = await find_ends(self.using(consistency="strong"), frame, columns)
+        if upsert or key:
+            await warn_of_replaced_dates(self, frame, label, key, edges=True)
         rows, subject = EdgeRows(label, ends, key, upsert), f"{label} edges"
         return await load(
             self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s

@@ -11,6 +11,7 @@ from kotoba_client._sync.administration import Administration
 from kotoba_client._sync.base import listed
 from kotoba_client._sync.loading import ensure_unique_index, find_ends, load
 from kotoba_client._sync.reads import Reads
+from kotoba_client._sync.replaced_dates import warn_of_replaced_dates
 from kotoba_client._sync.statements import Statements
 from kotoba_client._sync.writes import Writes
 from kotoba_client.array_values import Frame
@@ -60,6 +61,7 @@ class Client(Statements, Reads, Writes, Administration):
             raise ValueError("a key identifies a node within a label, so give a label")
         if key:
             ensure_unique_index(self, labels[0], key, self._timeout_s)
+            warn_of_replaced_dates(self, frame, labels[0], key)
         rows, subject = NodeRows(labels, key), f"{':'.join(labels)} nodes".lstrip()
         return load(
             self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
@@ -92,6 +94,8 @@ class Client(Statements, Reads, Writes, Administration):
         require_columns(frame, [source, target, *key])
         columns = [(source, _node_key(source_key)), (target, _node_key(target_key or source_key))]
         ends = find_ends(self.using(consistency="strong"), frame, columns)
+        if upsert or key:
+            warn_of_replaced_dates(self, frame, label, key, edges=True)
         rows, subject = EdgeRows(label, ends, key, upsert), f"{label} edges"
         return load(
             self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
