@@ -37,7 +37,7 @@ class Convertible:
     """Base class of results that convert to the types of pandas, polars, Arrow and NetworkX.
 
     With ``expand``, a column ``n`` of nodes, edges or maps becomes one column per property, such as
-    ``n.name``. A result that a server limit cut short raises Truncated.
+    ``n.name``. A result that a limit cut short raises Truncated.
     """
 
     __slots__ = ()
@@ -66,13 +66,17 @@ class Convertible:
         """Return a ``polars.DataFrame`` with the types of :meth:`to_arrow`."""
         return require("polars", "polars").from_arrow(self.to_arrow(expand))
 
-    def to_networkx(self, key: str | None = None) -> Any:
+    def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return a ``networkx.MultiDiGraph`` of all nodes, edges and paths in the result.
 
         Nodes are named by their CID, or by the property ``key``. The attributes are the properties,
         and ``_labels`` or ``_label``. An end of an edge that is not in the result has none.
+
+        With ``flat``, the graph can be written as GraphML or GEXF: labels are joined by colons, an
+        attribute that is not all numbers or all booleans becomes text, and a name that these
+        formats reserve, such as ``id``, gets a trailing underscore.
         """
-        return networkx_graph(self._values(), key)
+        return networkx_graph(self._values(), key, flat)
 
 
 class RowList(list[T], Convertible):

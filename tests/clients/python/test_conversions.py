@@ -198,6 +198,28 @@ def test_networkx_gets_each_element_once_from_any_depth() -> None:
     assert result.to_networkx().nodes["b"] == {"_labels": ["Person"], "name": "Bob"}
 
 
+@pytest.mark.parametrize("kind", ["graphml", "gexf"])
+def test_a_flat_graph_is_written_and_read_back(kind) -> None:
+    rich = {"id": 7, "at": BERLIN, "tags": ["é", 1], "raw": b"a", "where": Point(1, 2), "mixed": 1}
+    ann = msgspec.structs.replace(ANN, labels=["A", "B"], properties={**rich, "x": 1, "t": "a\0"})
+    bob = msgspec.structs.replace(BOB, properties={"id": 7, "mixed": "one", "x": 0.5, "start": "?"})
+    edge = msgspec.structs.replace(KNOWS, properties={"type": "old", "weight": "heavy", "id": 1})
+    flat = table(x=[ann, bob, BARE, edge]).to_networkx(flat=True)
+    getattr(nx, f"write_{kind}")(flat, file := io.BytesIO())
+    read = getattr(nx, f"read_{kind}")(io.BytesIO(file.getvalue()))
+    for name, attributes in flat.nodes(data=True):
+        assert attributes.items() <= {"_labels": "", **read.nodes[name]}.items()
+    ((source, target, attributes),) = read.edges(data=True)
+    assert (source, target, attributes["type_"], attributes["weight_"]) == (
+        "a",
+        "b",
+        "old",
+        "heavy",
+    )
+    expected = {"_labels": "A:B", "id_": 7, "at": BERLIN.text, "tags": '["é", 1]', "mixed": "1"}
+    assert expected.items() <= flat.nodes["a"].items()
+
+
 def test_networkx_nodes_are_never_merged_by_a_bad_key() -> None:
     with pytest.raises(ValueError, match="2 nodes have the value 'Ann'"):
         table(n=[ANN, msgspec.structs.replace(ANN, cid="z")]).to_networkx("name")

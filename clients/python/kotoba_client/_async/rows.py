@@ -88,9 +88,9 @@ class AsyncRows(Generic[T]):
         """Like :meth:`to_pandas`, for a ``pyarrow.Table``."""
         return (await self.all()).to_arrow()
 
-    async def to_networkx(self, key: str | None = None) -> Any:
+    async def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return all rows as a ``networkx.MultiDiGraph``, with nodes named by CID or ``key``."""
-        return (await self.all()).to_networkx(key)
+        return (await self.all()).to_networkx(key, flat=flat)
 
 
 class AsyncFound(AsyncRows[T]):
@@ -134,10 +134,10 @@ class AsyncTraversal(AsyncRows[TraversedNode]):
             raise Truncated(page.bound)
         return page.rows[0]
 
-    async def to_networkx(self, key: str | None = None) -> Any:
+    async def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return :meth:`graph` as a ``networkx.MultiDiGraph``."""
         graph = await self.graph()
-        return RowList([*graph.nodes, *graph.edges]).to_networkx(key)
+        return RowList([*graph.nodes, *graph.edges]).to_networkx(key, flat=flat)
 
     async def count(self) -> int:
         """Count the reached nodes. The row limit does not apply."""

@@ -89,9 +89,9 @@ class Rows(Generic[T]):
         """Like :meth:`to_pandas`, for a ``pyarrow.Table``."""
         return (self.all()).to_arrow()
 
-    def to_networkx(self, key: str | None = None) -> Any:
+    def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return all rows as a ``networkx.MultiDiGraph``, with nodes named by CID or ``key``."""
-        return (self.all()).to_networkx(key)
+        return (self.all()).to_networkx(key, flat=flat)
 
 
 class Found(Rows[T]):
@@ -135,10 +135,10 @@ class Traversal(Rows[TraversedNode]):
             raise Truncated(page.bound)
         return page.rows[0]
 
-    def to_networkx(self, key: str | None = None) -> Any:
+    def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return :meth:`graph` as a ``networkx.MultiDiGraph``."""
         graph = self.graph()
-        return RowList([*graph.nodes, *graph.edges]).to_networkx(key)
+        return RowList([*graph.nodes, *graph.edges]).to_networkx(key, flat=flat)
 
     def count(self) -> int:
         """Count the reached nodes. The row limit does not apply."""
