@@ -29,7 +29,7 @@ _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     """The result of a Cypher statement. Iteration yields each row as a dict keyed by column name.
 
-    If a server limit cut the result short, iteration raises Truncated after the last row.
+    If a limit cut the result short, iteration raises Truncated after the last row.
 
     An index gives one such dict, and a slice gives a Table. A Table is true even without rows.
     """

@@ -4,7 +4,7 @@
 
     KotobaError
     ├── Unreachable               no server responded
-    ├── Truncated                 a server limit cut the query result short
+    ├── Truncated                 a limit cut the query result short
     ├── LoadIncomplete            rows of a data frame failed; defined in ``load_results``
     └── ProblemError              a server returned an error; one class per error code
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
@@ -102,13 +102,18 @@ class Unreachable(KotobaError):
 
 
 class Truncated(KotobaError):
-    """A server limit, named by ``bound``, ended the query early.
+    """A limit, named by ``bound``, ended the query early.
 
     The rows already returned are correct. Narrow the query to get a complete result.
     """
 
     def __init__(self, bound: str | None) -> None:
         advice = "; return less, or stream Cypher rows with cypher_rows()" * (bound == "bytes")
+        if bound == "result_bytes_max":
+            advice = (
+                "; return less, stream the rows with cypher_rows(), or raise this client's limit "
+                "with using(result_bytes_max=...)"
+            )
         super().__init__(f"the result was truncated by this limit: {bound}{advice}")
         self.bound = bound
 
@@ -126,10 +131,12 @@ class ProblemError(KotobaError):
         self.problem = problem
         self.retry_after_s = retry_after_s
         """The retry delay that the server requested."""
+        mistakes = "; ".join(f"{each.where}: {each.why}" for each in problem.errors or ())
+        self.message = mistakes or problem.detail
+        """The text of the error. The client adds what only it knows, such as a statement's line."""
 
     def __str__(self) -> str:
-        mistakes = "; ".join(f"{each.where}: {each.why}" for each in self.problem.errors or ())
-        return mistakes or self.problem.detail
+        return self.message
 
 
 class InvalidRequest(ProblemError):

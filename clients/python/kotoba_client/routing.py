@@ -218,6 +218,8 @@ class Request:
     """True if the request targets one leader and accepts the ``forward`` parameter."""
     streamed: bool = False
     """True to ask for NDJSON. A successful response is returned unread, and must be closed."""
+    collected_bytes_max: int = 0
+    """If set, each attempt reads the stream to its end, and returns it as one JSON document."""
     statement_timeout: Literal["client", "server"] | None = None
     """For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry
     would start from the beginning."""

@@ -7,7 +7,8 @@ from typing import Any
 
 from rich.console import Console
 
-from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
+from kotoba_client.error_positions import pointer
+from kotoba_server.cli.shell.formatting import literal, print_answer
 
 ADA = {"cid": "a", "labels": ["Person", "odd one"], "properties": {"name": "Ada"}}
 OTHER = {"cid": "b", "labels": [], "properties": {}}

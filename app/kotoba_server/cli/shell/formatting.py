@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 import orjson
-from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
@@ -15,10 +14,9 @@ from cluster_core.common.cypher_names import backticked
 from kotoba_server.cli.commands.tables import print_rows
 from kotoba_server.cli.commands.views import table
 
-__all__ = ["literal", "pointer", "print_answer", "quoted_name"]
+__all__ = ["literal", "print_answer", "quoted_name"]
 
 _PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
-_LINE_WIDTH: Final = 100
 """A longer line is cut to the part around the error."""
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 _MEASURES: Final = {
@@ -151,11 +149,3 @@ _TYPED: Final[dict[str, Any]] = {
     "point": lambda fields: f"point({_map(fields)})",
     "bytes": lambda text: f"bytes({text})",
 }
-
-
-def pointer(statement: str, line: int, column: int) -> str:
-    """Return a line of ``statement``, with a caret under ``column``."""
-    text = "".join(c if c.isprintable() else " " for c in statement.split("\n")[line - 1])
-    start = max(0, column - 1 - _LINE_WIDTH // 2) if len(text) > _LINE_WIDTH else 0
-    shown = text[start : start + _LINE_WIDTH].rstrip()
-    return f"  {shown}\n  {' ' * cell_len(text[start : column - 1])}^"

@@ -7,6 +7,7 @@ import sys
 from typing import Final
 
 from kotoba_client import Client, InvalidRequest, KotobaError, PasswordChangeRequired, Unauthorized
+from kotoba_client.error_positions import PASSWORD_CLAUSES
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.credentials import ask_password, credentials, use_credentials
 from kotoba_server.connection.single_request import command_failure
@@ -15,9 +16,7 @@ __all__ = ["change_password", "may_hold_password", "sign_in"]
 
 _TRIES_MAX: Final = 3
 _HINT: Final = "run ALTER CURRENT USER SET PASSWORD FROM $old TO $new instead"
-_SENSITIVE: Final = re.compile(
-    r"password|\b(?:create|replace|alter|current)\s+user\b|:\s*params?\s+\S", re.IGNORECASE
-)
+_SENSITIVE: Final = re.compile(rf"{PASSWORD_CLAUSES}|:\s*params?\s+\S", re.IGNORECASE)
 
 
 def may_hold_password(text: str) -> bool:

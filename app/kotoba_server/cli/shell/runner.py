@@ -25,9 +25,10 @@ from kotoba_client import (
     cypher_lines,
 )
 from kotoba_client.database_paths import database_path, path_in
+from kotoba_client.error_positions import pointer
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.exports.targets import STDOUT, Target
-from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
+from kotoba_server.cli.shell.formatting import literal, print_answer
 from kotoba_server.cli.shell.parameters import (
     is_expression,
     parameters_of_expression,

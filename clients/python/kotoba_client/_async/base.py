@@ -23,6 +23,8 @@ T = TypeVar("T")
 Consistency: TypeAlias = Literal["strong", "read_your_writes", "eventual"]
 
 TIMEOUT_S: Final = 30.0
+RESULT_BYTES_MAX: Final = 1 << 30
+"""The JSON of a whole result. Its Python values take several times as much memory."""
 
 
 class AsyncBase:
@@ -52,6 +54,7 @@ class AsyncBase:
         )
         self._timeout_s = TIMEOUT_S if timeout_s is None else timeout_s
         self._has_timeout = timeout_s is not None
+        self._result_bytes_max = RESULT_BYTES_MAX
         self._reading: dict[str, Any] = {}
 
     async def __aenter__(self) -> Self:
@@ -84,11 +87,14 @@ class AsyncBase:
         as_of: str | datetime | None = None,
         max_staleness_ms: int | None = None,
         timeout_s: float | None = None,
+        result_bytes_max: int | None = None,
     ) -> Self:
         """Return a client with different settings that shares these connections and this session.
 
         ``client.using(as_of=yesterday)`` reads a past snapshot.
         ``using(consistency="eventual")`` reads a server's local, possibly stale, state.
+        ``result_bytes_max`` limits a result of ``cypher`` that exceeds the server's size limit;
+        with 0, such a result stays truncated.
         """
         given = {
             "consistency": consistency,
@@ -99,6 +105,8 @@ class AsyncBase:
         other._reading = {**self._reading, **{k: v for k, v in given.items() if v is not None}}
         other._timeout_s = self._timeout_s if timeout_s is None else timeout_s
         other._has_timeout = self._has_timeout or timeout_s is not None
+        if result_bytes_max is not None:
+            other._result_bytes_max = result_bytes_max
         return other
 
     async def request(

@@ -15,6 +15,7 @@ import httpx
 import msgspec
 
 from kotoba_client._async.admission import Admission
+from kotoba_client._async.cypher_lines import collected
 from kotoba_client._async.liveness import FROZEN_S, AsyncProbingTransport
 from kotoba_client._async.world import Event, Http, sleep, wait_for
 from kotoba_client.database_paths import database_path, path_in
@@ -213,6 +214,8 @@ class AsyncConnection:
         response = await self._http.send(built, stream=request.streamed)
         if request.streamed and not response.is_success:
             await response.aread()
+        elif request.collected_bytes_max:
+            return await collected(response, request.collected_bytes_max)
         return response
 
     def _see(self, headers: Mapping[str, str]) -> None:

@@ -8,9 +8,9 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from kotoba_client.errors import Unreachable, error_of_answer
+from kotoba_client.errors import Truncated, Unreachable, error_of_answer
 
-__all__ = ["cypher_lines"]
+__all__ = ["collected", "cypher_lines"]
 
 _DECODER: Final = msgspec.json.Decoder()
 
@@ -40,3 +40,31 @@ async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any, None]:
         raise Unreachable(str(response.url.copy_with(raw_path=b"")), error) from error
     finally:
         await response.aclose()
+
+
+async def collected(response: httpx.Response, bytes_max: int) -> httpx.Response:
+    """Read an unread response, and return the plain JSON response or the error that it stands for.
+
+    A broken stream raises a TransportError, so every failure is retried as that of a plain request.
+    Raises Truncated beyond ``bytes_max``, before any row is decoded.
+    """
+    body = bytearray()
+    try:
+        async for data in response.aiter_bytes():
+            body += data
+            if len(body) > bytes_max:
+                raise Truncated("result_bytes_max")
+    finally:
+        await response.aclose()
+    rows_begin, rows_end = body.find(b"\n"), body.rfind(b"\n", 0, -1)
+    summary = body[rows_end + 1 :]
+    last = _DECODER.decode(summary) if summary[:1] == b"{" and summary[-1:] == b"\n" else {}
+    if problem := last.get("error"):
+        return httpx.Response(problem["status"], json=problem)
+    if "statistics" not in last:
+        raise httpx.ReadError("the response ended before the last row")
+    body[rows_end:] = b"]," + summary[1:]
+    body[rows_begin - 1 : min(rows_begin + 1, rows_end)] = b',"rows":['
+    headers = {name: value for name, value in response.headers.items() if "kotoba" in name}
+    body = body.replace(b"\n", b",", body.count(b"\n") - 1)
+    return httpx.Response(response.status_code, headers=headers, content=bytes(body))

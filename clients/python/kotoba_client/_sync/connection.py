@@ -17,6 +17,7 @@ import httpx
 import msgspec
 
 from kotoba_client._sync.admission import Admission
+from kotoba_client._sync.cypher_lines import collected
 from kotoba_client._sync.liveness import FROZEN_S, ProbingTransport
 from kotoba_client._sync.world import Event, Http, sleep, wait_for
 from kotoba_client.database_paths import database_path, path_in
@@ -215,6 +216,8 @@ class Connection:
         response = self._http.send(built, stream=request.streamed)
         if request.streamed and not response.is_success:
             response.read()
+        elif request.collected_bytes_max:
+            return collected(response, request.collected_bytes_max)
         return response
 
     def _see(self, headers: Mapping[str, str]) -> None:

@@ -4,14 +4,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import force_setattr
 
 from kotoba_client._sync.base import Base
 from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client.cypher import Table, parameters_to_json, row_from_json
-from kotoba_client.errors import Truncated
+from kotoba_client.error_positions import position_text
+from kotoba_client.errors import ProblemError, Timeout, TooLarge, Truncated
 from kotoba_client.routing import Request, new_key
 
 __all__ = ["Statements"]
@@ -33,8 +37,25 @@ class Statements(Base):
         raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
 
         It may run for ``timeout_s`` if that was given, else for the server's default of a minute.
+
+        A read that exceeds the server's size limit runs again as a stream, which gives all rows
+        from one snapshot. Beyond the ``result_bytes_max`` of :meth:`using`, it stays truncated.
         """
-        return self._answer(self._statement(statement, parameters, idempotency_key), Table)
+        request = self._statement(statement, parameters, idempotency_key)
+        with _showing_position(statement):
+            table = self._answer(request, Table)
+        if table.bound != "bytes" or not self._result_bytes_max:  # only a read has this bound
+            return table
+        whole = replace(request, streamed=True, collected_bytes_max=self._result_bytes_max)
+        try:
+            return self._answer(whole, Table)
+        except Truncated as error:
+            force_setattr(table, "bound", error.bound)
+        except TooLarge as error:
+            force_setattr(table, "bound", error.problem.name or table.bound)
+        except Timeout:
+            force_setattr(table, "bound", "timeout_ms")
+        return table
 
     def cypher_rows(
         self,
@@ -49,7 +70,8 @@ class Statements(Base):
         and not retried. Closing the generator stops the statement.
         """
         request = self._statement(statement, parameters, idempotency_key)
-        lines = cypher_lines(self.ask(replace(request, streamed=True)))
+        with _showing_position(statement):
+            lines = cypher_lines(self.ask(replace(request, streamed=True)))
         try:
             columns: list[str] = []
             for line in lines:
@@ -91,3 +113,14 @@ class Statements(Base):
             statement_timeout="client" if self._has_timeout else "server",
             open_ended=True,
         )
+
+
+@contextmanager
+def _showing_position(statement: str) -> Iterator[None]:
+    try:
+        yield
+    except ProblemError as error:
+        fault = error.problem.cypher
+        if fault and fault.phase == "compile time" and fault.line and fault.column:
+            error.message += position_text(statement, fault.line, fault.column)
+        raise
