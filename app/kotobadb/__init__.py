@@ -14,6 +14,7 @@ It is the real server, in a child process on loopback. See ``docs/use/folders.md
 from __future__ import annotations
 
 import os
+import re
 import warnings
 from functools import partial
 from typing import Any
@@ -56,14 +57,38 @@ class Database(Client):
         return f"<kotobadb.Database {self._connection}>"
 
 
+def _folder_of(path: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
+    """Return None for a graph in memory. An existing folder opens whatever its name."""
+    name = "" if path is None else os.fspath(path)
+    url = re.match(r"[A-Za-z][A-Za-z0-9+.-]+://", name)
+    if url is None and name != ":memory:":
+        return path
+    if os.path.isdir(name):
+        meaning = "a URL" if url else "a graph in memory"
+        warnings.warn(
+            f"opening the existing folder {name!r}, although its name suggests {meaning}; "
+            'rename it, or begin the path with "./"',
+            stacklevel=3,
+        )
+        return path
+    if url:  # the rest may hold a password
+        raise OpenFailed(
+            f"open takes the path of a folder, not a {url[0]} URL. To connect to a running server, "
+            'use kotoba_client.Client("HOST:8080") with its HTTP address, or a Neo4j driver'
+        )
+    return None
+
+
 def open(path: str | os.PathLike[str] | None = None, **settings: Any) -> Database:  # noqa: A001
     """Open the graph in the folder ``path``, which is created if it is missing, or one in memory.
+
+    The graph is in memory without a path, or with ``":memory:"``. A URL is refused.
 
     Any number of processes may open one folder, and share its server. ``settings`` are those of
     ``kotoba-cluster``, such as ``import_dir="files"``. Raises :class:`OpenFailed`.
     """
     warn = partial(warnings.warn, category=FormatUpgradeWarning)
-    connection = OpenedConnection(path, settings, warn)
+    connection = OpenedConnection(_folder_of(path), settings, warn)
     database = Database(*connection.cluster.given)
     database._connection = connection
     return database

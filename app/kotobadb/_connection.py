@@ -11,14 +11,15 @@ from typing import Any, Final
 
 import httpx
 
-from kotoba_client import KotobaError
+from kotoba_client import KotobaError, ProblemError
 from kotoba_client._sync.connection import Connection
+from kotoba_client.routing import Request
 
 if sys.platform == "win32":
     raise ImportError("kotobadb needs Linux or macOS; on Windows, use WSL 2")
 
 from kotoba_server.standalone.folder import CannotOpen, Endpoints
-from kotoba_server.standalone.openers import FolderOpener, MemoryOpener
+from kotoba_server.standalone.openers import FolderOpener, MemoryOpener, OtherSettings
 
 __all__ = ["OpenFailed", "OpenedConnection"]
 
@@ -39,11 +40,25 @@ class OpenedConnection(Connection):
         warn: Callable[[str], None],
     ) -> None:
         self._place = "in memory" if path is None else repr(os.fspath(path))
-        with _public_errors():
+        self._folder = None if path is None else os.path.realpath(os.path.expanduser(path))
+        with _public_errors(), self._naming_own_openers():
             opener = MemoryOpener(settings) if path is None else FolderOpener(path, settings, warn)
             super().__init__([opener.endpoints().http_url], opener.key, None, None, None)
         self._opener, self.key = opener, opener.key
         _OPEN.add(self)
+
+    @contextmanager
+    def _naming_own_openers(self) -> Iterator[None]:
+        try:
+            yield
+        except OtherSettings as error:
+            if not (count := sum(other._folder == self._folder for other in list(_OPEN))):
+                raise
+            calls = "1 call of open is" if count == 1 else f"{count} calls of open are"
+            raise CannotOpen(
+                f"{error}. This process still holds it: {calls} not closed. If a db was lost, as "
+                "when a notebook's cell runs twice, restart the process or kernel"
+            ) from None
 
     def __str__(self) -> str:
         return f"{self._place}, {self.cluster.given[0] if self in _OPEN else 'closed'}"
@@ -53,6 +68,18 @@ class OpenedConnection(Connection):
             raise OpenFailed("this graph was closed; open it again")
         with _public_errors():
             return self._opener.endpoints()
+
+    def ask(self, request: Request, timeout_s: float) -> httpx.Response:
+        """Reword the server's advice: its options are keyword arguments of ``open`` here."""
+        try:
+            return super().ask(request, timeout_s)
+        except ProblemError as error:
+            if "--" in error.message:
+                from kotoba_server.standalone.options import as_keywords  # slow to import
+
+                advice = error.message.replace("start the server with --", "open the graph with --")
+                error.message = as_keywords(advice)
+            raise
 
     def recognise(self, url: str) -> None:
         """Look for the server before each attempt: the port of a dead one may be anybody's now."""

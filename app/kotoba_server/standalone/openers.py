@@ -21,13 +21,17 @@ from kotoba_server.private_files import close_to_others
 from kotoba_server.standalone.child import Child
 from kotoba_server.standalone.folder import CannotOpen, Endpoints, Manifest, SharedFolder, is_held
 
-__all__ = ["FolderOpener", "MemoryOpener"]
+__all__ = ["FolderOpener", "MemoryOpener", "OtherSettings"]
 
 _SERVER: Final = "opened_server"
 _POLL_S: Final = 0.01
 _LOG_BYTES_MAX: Final = 4 << 20
 """A longer log is emptied when the next server starts."""
 _LOG_TAIL_BYTES: Final = 2_000
+
+
+class OtherSettings(CannotOpen):
+    """The folder's server is running with other settings than those given."""
 
 
 class MemoryOpener:
@@ -168,7 +172,7 @@ class FolderOpener:
             ]
 
         if differing(self._given) and (found := differing(_normalized(self._given))):
-            raise CannotOpen(
+            raise OtherSettings(
                 f"{self._folder.path} is already open with {'; '.join(found)}. Leave the setting "
                 "out, or close the folder everywhere first"
             )

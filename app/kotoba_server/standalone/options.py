@@ -73,7 +73,7 @@ def as_keywords(message: str) -> str:
         name = option[1].replace("-", "_")
         return name if name in _CHOICES else option[0]
 
-    return re.sub(r"(?<!\S)--([a-z0-9-]+)", keyword, message)
+    return re.sub(r"(?<![^\s(])--([a-z0-9-]+)", keyword, message)
 
 
 def _as_json(value: object) -> object:

@@ -97,3 +97,28 @@ def test_a_damaged_key_file_is_named(tmp_path, content):
     (tmp_path / "admin-key").write_bytes(content)
     with pytest.raises(kotobadb.OpenFailed, match="/admin-key holds no API key"):
         kotobadb.open(tmp_path)
+
+
+@pytest.mark.parametrize("url", ["bolt://localhost:7687", "neo4j+s://ann:secret@localhost"])
+def test_a_url_is_refused_with_advice(tmp_path, monkeypatch, url):
+    monkeypatch.chdir(tmp_path)
+    message = refusal(tmp_path, url)
+    assert "kotoba_client.Client" in message
+    assert "secret" not in message
+
+
+@pytest.mark.parametrize("name", [":memory:", "bolt://localhost:7687"])
+def test_an_existing_folder_is_opened_whatever_its_name(tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / name).mkdir(parents=True)
+    (tmp_path / name / "notes.txt").write_text("mine")
+    with pytest.warns(UserWarning, match="existing folder"):
+        assert "it has notes.txt" in refusal(tmp_path, name)
+
+
+@pytest.mark.process
+def test_a_refused_setting_says_that_this_process_holds_the_folder(tmp_path):
+    with kotobadb.open(tmp_path / "graph"), pytest.raises(kotobadb.OpenFailed) as raised:
+        kotobadb.open(tmp_path / "." / "graph", import_dir=tmp_path)
+    assert "is already open with import_dir=" in str(raised.value)
+    assert "This process still holds it: 1 call of open" in str(raised.value)
