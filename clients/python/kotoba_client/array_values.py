@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from decimal import Decimal
+from itertools import chain
 from math import isnan, nan
 from types import NoneType
 from typing import Any, Final
 from uuid import UUID
 
+from kotoba_client.extras import require
 from kotoba_client.remembered_types import notes_by_name, notes_on
 from kotoba_client.temporal import Native, Temporal
 
@@ -97,13 +100,17 @@ def _is_nan(value: Any) -> bool:
 
 
 class Frame:
-    """A pandas or polars DataFrame, or an Arrow table, read as rows of Python values.
+    """A DataFrame, an Arrow table or stream, or dicts, read as rows of Python values.
 
     NaN counts as missing. The named levels of a pandas index count as columns. A frame from
     ``to_pandas`` gives its original values (:mod:`kotoba_client.remembered_types`).
     """
 
     def __init__(self, data: Any) -> None:
+        data = _collected(data)
+        if isinstance(data, Frame):
+            vars(self).update(vars(data))
+            return
         if _is(data, "pandas", "DataFrame"):
             if data.columns.nlevels > 1:
                 raise ValueError("the columns have several levels; give each column one name")
@@ -115,8 +122,8 @@ class Frame:
         elif _is_frame(data):
             columns = list(zip(data.column_names, data.columns, strict=True))
         else:
-            kind = type(data).__name__
-            raise TypeError(f"expected a pandas or polars DataFrame or an Arrow table, not {kind}")
+            names = dict.fromkeys(chain.from_iterable(data))
+            columns = [(name, [row.get(name) for row in data]) for name in names]
         self.names = [str(name) for name, _ in columns]
         for name, count in Counter(self.names).items():
             if count > 1:
@@ -128,6 +135,14 @@ class Frame:
 
     def __len__(self) -> int:
         return self._length
+
+    def take(self, positions: Sequence[int]) -> Frame:
+        """Return the rows at ``positions``, of which there is at least one."""
+        part = copy(self)
+        part._columns = {name: _taken(column, positions) for name, column in self._columns.items()}
+        part._length = len(positions)
+        part._index = _taken(self._index, positions) if self._notes else ()
+        return part
 
     def column(self, name: str) -> list[Any]:
         return self._slice(name, 0, self._length)
@@ -154,6 +169,31 @@ class Frame:
         columns = self.columns(start, stop)
         for at in range(min(stop, self._length) - start):
             yield {name: values[at] for name, values in columns.items()}
+
+
+def _collected(data: Any) -> Any:
+    """Return a frame as it is, a lazy one or a stream as a table, and dicts as a list."""
+    if _is_frame(data) or isinstance(data, Frame):
+        return data
+    if _is(data, "polars", "LazyFrame"):
+        return data.collect()
+    if hasattr(data, "__arrow_c_stream__"):
+        return require("pyarrow", "arrow").RecordBatchReader.from_stream(data).read_all()
+    expected = "expected a pandas or polars DataFrame, an Arrow table or stream, or a list of dicts"
+    if isinstance(data, Mapping | str | bytes) or not isinstance(data, Iterable):
+        raise TypeError(f"{expected}, not {type(data).__name__}")
+    rows = list(data)
+    for position, row in enumerate(rows):
+        if not isinstance(row, Mapping):
+            kind, own = type(data).__name__, type(row).__name__
+            raise TypeError(f"{expected}, but item {position} of this {kind} is of type {own}")
+    return rows
+
+
+def _taken(column: Any, positions: Sequence[int]) -> Any:
+    if isinstance(column, list):
+        return [column[position] for position in positions]
+    return column.gather(positions) if _is(column, "polars", "Series") else column.take(positions)
 
 
 def _is(value: object, module: str, *classes: str) -> bool:

@@ -88,7 +88,8 @@ def _entities(values: Iterable[Any]) -> Iterator[Node | Edge]:
 
 def _names(graph: Any, key: str) -> dict[str, Any]:
     """Map each CID to its node's ``key``. Raises ValueError rather than merge two nodes."""
-    names = dict(graph.nodes(data=key))
+    values = graph.nodes(data=key)
+    names = {cid: tuple(name) if isinstance(name, list) else name for cid, name in values}
     for name, count in Counter(names.values()).items():
         if name is None:
             raise ValueError(

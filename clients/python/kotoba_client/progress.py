@@ -20,16 +20,16 @@ LOG_INTERVAL_S: Final = 10.0
 
 
 @contextmanager
-def reporting(progress: Progress, subject: str) -> Iterator[Callable[[int, int], object]]:
-    """Provide the function to call after each batch."""
+def reporting(progress: Progress, subject: str, total: int) -> Iterator[Callable[[int], object]]:
+    """Provide the function to call after each batch, with the number of rows that are done."""
     if not isinstance(progress, bool):
-        yield progress
+        yield lambda done: progress(done, total)
         return
     stream = sys.stderr if progress else None
     overwrites = stream is not None and (stream.isatty() or "ipykernel" in sys.modules)
     due, has_printed = monotonic() + QUIET_S, False
 
-    def report(done: int, total: int) -> None:
+    def report(done: int) -> None:
         nonlocal due, has_printed
         if stream is not None and (monotonic() >= due or (has_printed and done == total)):
             line = f"{subject}: {done:,} of {total:,} rows ({100 * done // total}%)"

@@ -1,131 +1,103 @@
-"""Conversion of the rows of a data frame to write operations, free of I/O.
+"""The two forms of a batch of rows: one Cypher statement, or an operation for each row.
 
-Labels and column names are fields of an operation, never part of a statement. A row that cannot be
-written raises ValueError.
+A statement gets the columns as parameters and costs half as much, but fails as a whole. Operations
+fail one by one. Both store the same.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
-from contextlib import suppress
-from datetime import date, time, timedelta
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from kotoba_client.array_values import Frame, to_python
 from kotoba_client.operations import CreateEdge, CreateNode, MergeEdge, MergeNode, Operation
-from kotoba_client.routing import is_cid
-from kotoba_client.temporal import Temporal
+from kotoba_client.row_batches import Batch
 
-__all__ = ["EdgeRows", "End", "NodeKey", "NodeRows", "comparable", "require_columns"]
-
-NodeKey = tuple[str, str]
-"""A label, and the property that identifies a node with that label."""
+__all__ = ["EdgeRows", "NodeRows"]
 
 
-def require_columns(frame: Frame, names: Iterable[str]) -> None:
-    for name in names:
-        if name not in frame.names:
-            raise ValueError(f"there is no column {name!r}; the columns are {frame.names}")
+class NodeRows(NamedTuple):
+    """Creates a node for each row or, as an upsert, merges it by its first label and its key."""
 
+    labels: Sequence[str]
+    is_upsert: bool
 
-def comparable(value: Any) -> Hashable:
-    """Return a key that is equal for values that the database holds equal: 1 and 1.0, not true."""
-    if type(value) in (str, int, float):
-        return value  # type: ignore[no-any-return]
-    value = to_python(value)
-    if isinstance(value, list | tuple):
-        return tuple(map(comparable, value))
-    if isinstance(value, date | time | timedelta):
-        value = Temporal.of(value)
-    if isinstance(value, Temporal):
-        with suppress(ValueError):
-            return Temporal, value.kind, value.to_nanoseconds()
-    return (bool, value) if isinstance(value, bool) else _hashable(value)
-
-
-def _hashable(value: Any) -> Hashable:
-    return value if isinstance(value, Hashable) else (type(value), repr(value))
-
-
-class _Upserts:
-    """The keys of an upsert. Batches run in any order, so only one row may have each key."""
-
-    def __init__(self, columns: Sequence[str]) -> None:
-        self._columns = columns
-        self._first_rows: dict[Hashable, int] = {}
-
-    def take_key(self, position: int, row: dict[str, Any], *ends: str) -> dict[str, Any]:
-        """Remove the key columns from ``row`` and return them."""
-        key = {name: row.pop(name) for name in self._columns}
-        for name, value in key.items():
-            if value is None:
-                raise ValueError(f"the key column {name!r} is empty")
-        first = self._first_rows.setdefault(comparable([*ends, *key.values()]), position)
-        if first != position:
-            same = ["ends"] * bool(ends) + [f"{name} {value!r:.80}" for name, value in key.items()]
-            raise ValueError(f"row {first} has the same {' and '.join(same)}")
-        return key
-
-
-class NodeRows:
-    """Creates a node for each row or, with ``key`` columns, merges it by its first label."""
-
-    def __init__(self, labels: Sequence[str], key: Sequence[str]) -> None:
-        self._labels = labels
-        self._upserts = _Upserts(key)
-        self.is_upsert = bool(key)
-
-    def operation(self, position: int, row: dict[str, Any]) -> Operation:
+    def statement(self, batch: Batch) -> dict[str, Any]:
+        """Return the body of the request. Raises ValueError for a name that has no quoted form."""
+        columns, labels = _Columns(batch), [f":{_quoted(label)}" for label in self.labels]
         if not self.is_upsert:
-            return CreateNode(self._labels, _present(row))
-        key = self._upserts.take_key(position, row)
-        return MergeNode(self._labels[0], key, row, self._labels[1:])
+            return columns.body(f"CREATE ({''.join(labels)} {columns.map(batch.properties)})")
+        others = [f"n{label}" for label in labels[1:]]
+        merge = f"MERGE (n{labels[0]} {columns.map(batch.key)})"
+        return columns.body(f"{merge} {columns.set('n', batch.properties, *others)}")
 
-
-class End(NamedTuple):
-    """The column that names one end of each edge. Without a ``key``, it holds CIDs."""
-
-    column: str
-    key: NodeKey | None
-    cids: Mapping[Hashable, list[str]]
-    """The nodes that have each :func:`comparable` value of the key."""
-
-    def cid(self, value: Any) -> str:
-        if value is None:
-            raise ValueError(f"the column {self.column!r} is empty")
-        if self.key is None:
-            if not is_cid(str(value)):
-                raise ValueError(
-                    f"{value!r:.80} is not a CID (column {self.column!r}); "
-                    "to find nodes by a property, pass source_key=(label, property)"
-                )
-            return str(value)
-        found = self.cids.get(comparable(value), ())
-        if len(found) != 1:
-            label, name = self.key
-            nodes = f"{len(found)} {label} nodes have" if found else f"no {label} node has"
-            raise ValueError(f"{nodes} {name} {value!r:.80} (column {self.column!r})")
-        return found[0]
-
-
-class EdgeRows:
-    """Creates an edge for each row or, as an upsert, merges it by its ends and ``key`` columns."""
-
-    def __init__(self, label: str, ends: Sequence[End], key: Sequence[str], upsert: bool) -> None:
-        self._label = label
-        self._ends = ends
-        self._upserts = _Upserts(key)
-        self._properties_exclude = {end.column for end in ends}.difference(key)
-        self.is_upsert = upsert or bool(key)
-
-    def operation(self, position: int, row: dict[str, Any]) -> Operation:
-        source, target = (end.cid(row[end.column]) for end in self._ends)
-        for name in self._properties_exclude:
-            del row[name]
+    def operation(self, batch: Batch, index: int) -> Operation:
+        row = _row(batch.properties, index)
         if not self.is_upsert:
-            return CreateEdge(self._label, source, target, _present(row))
-        key = self._upserts.take_key(position, row, source, target)
-        return MergeEdge(self._label, source, target, row, key or None)
+            return CreateNode(self.labels, _present(row))
+        return MergeNode(self.labels[0], _row(batch.key, index), row, self.labels[1:])
+
+
+class EdgeRows(NamedTuple):
+    """Creates an edge for each row or, as an upsert, merges it by its ends and its key."""
+
+    label: str
+    is_upsert: bool
+
+    def statement(self, batch: Batch) -> dict[str, Any]:
+        columns, label = _Columns(batch), _quoted(self.label)
+        source, target = map(columns.value, batch.ends)
+        ends = f"MATCH (a) WHERE elementId(a) = {source} MATCH (b) WHERE elementId(b) = {target}"
+        if not self.is_upsert:
+            return columns.body(
+                f"{ends} CREATE (a)-[:{label} {columns.map(batch.properties)}]->(b)"
+            )
+        merge = f"MERGE (a)-[r:{label} {columns.map(batch.key)}]->(b)"
+        return columns.body(f"{ends} {merge} {columns.set('r', batch.properties)}")
+
+    def operation(self, batch: Batch, index: int) -> Operation:
+        source, target = (cids[index] for cids in batch.ends)
+        row = _row(batch.properties, index)
+        if not self.is_upsert:
+            return CreateEdge(self.label, source, target, _present(row))
+        return MergeEdge(self.label, source, target, row, _row(batch.key, index) or None)
+
+
+class _Columns:
+    """The parameters of a statement, and the expressions that read them for the row ``i``."""
+
+    def __init__(self, batch: Batch) -> None:
+        self._parameters: dict[str, Any] = {"count": len(batch.positions)}
+
+    def value(self, values: list[Any]) -> str:
+        self._parameters[name := f"column{len(self._parameters)}"] = values
+        return f"${name}[i]"
+
+    def map(self, columns: Mapping[str, list[Any]]) -> str:
+        return "{" + ", ".join(self._pairs(columns, "{}: {}")) + "}"
+
+    def set(self, variable: str, columns: Mapping[str, list[Any]], *more: str) -> str:
+        items = [*more, *self._pairs(columns, variable + ".{} = {}")]
+        return f"SET {', '.join(items)}" if items else ""
+
+    def _pairs(self, columns: Mapping[str, list[Any]], form: str) -> Iterator[str]:
+        return (form.format(_quoted(name), self.value(values)) for name, values in columns.items())
+
+    def body(self, clauses: str) -> dict[str, Any]:
+        """The division fails unless each row has written exactly one node or edge."""
+        guard = "WITH count(*) AS written RETURN 1 / toInteger(written = $count)"
+        statement = f"UNWIND range(0, $count - 1) AS i {clauses} {guard}"
+        return {"statement": statement, "parameters": self._parameters}
+
+
+def _quoted(name: str) -> str:
+    """A backslash could begin an escape, even between backticks."""
+    if not (isinstance(name, str) and name and name.isprintable()) or "\\" in name:
+        raise ValueError(f"{name!r} cannot be part of a statement")
+    return f"`{name.replace('`', '``')}`"
+
+
+def _row(columns: Mapping[str, list[Any]], index: int) -> dict[str, Any]:
+    return {name: values[index] for name, values in columns.items()}
 
 
 def _present(row: Mapping[str, Any]) -> dict[str, Any]:

@@ -17,10 +17,13 @@ from kotoba_client import (
     KotobaError,
     LoadIncomplete,
     LoadResult,
+    Timeout,
     Unreachable,
     progress,
+    row_batches,
 )
-from kotoba_client._sync import loading
+from kotoba_client._sync import batch_writes, loading
+from kotoba_client.errors import error_of_answer
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -35,7 +38,8 @@ def url(tmp_path_factory):
 
 @pytest.fixture
 def db(url, monkeypatch):
-    monkeypatch.setattr(loading, "BATCH_ROWS", 2)
+    monkeypatch.setattr(row_batches, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batch_writes, "OPERATIONS_MAX", 1)
     monkeypatch.setattr(loading, "LOOKUP_KEYS", 2)
     with Client(url) as client:
         yield client
@@ -72,6 +76,45 @@ def test_a_frame_round_trips(db, label, kind) -> None:
     assert db.load_nodes(converted, label) == LoadResult(created=3)
     found = db.find_nodes(label, order_by="id").to_pandas()
     pd.testing.assert_frame_equal(found[frame.columns], frame)
+
+
+ROWS = [{"id": 1, "name": "Ash"}, {"id": 2}, {"id": 3, "name": "Elm"}]
+
+
+@pytest.mark.parametrize(
+    "make",
+    [list, iter, pl.LazyFrame, lambda rows: pa.Table.from_pylist(rows).to_reader(1)],
+    ids=["list", "iterator", "LazyFrame", "stream"],
+)
+def test_rows_need_not_be_a_data_frame(db, label, make) -> None:
+    assert db.load_nodes(make(ROWS), label, key="id") == LoadResult(created=3)
+    assert [node.properties for node in db.find_nodes(label, order_by="id")] == ROWS
+    links = [{"source": 1, "target": 2}, {"source": 2, "target": 9}, {"source": 1, "target": 3}]
+    assert list(failures(db.load_edges, make(links), label, source_key=(label, "id"))) == [1]
+    assert db.load_edges([], label, source_key=(label, "id")) == LoadResult()
+
+
+@pytest.mark.parametrize("data", ["people.csv", {"id": [1]}, 1, [{"id": 1}, (2,)]])
+def test_other_data_is_refused(db, label, data) -> None:
+    with pytest.raises(TypeError, match="or a list of dicts"):
+        db.load_nodes(data, label)
+
+
+def test_a_batch_that_the_server_has_refused_is_not_written_twice(db, label) -> None:
+    rows = [{"x": 1}, {"x": {"nested": 1}}, {"x": 2}]
+    for _ in range(2):
+        assert list(failures(db.load_nodes, rows, label, idempotency_key=label)) == [1]
+    assert db.find_nodes(label).count() == 2
+
+
+def test_a_good_batch_is_one_statement(db, label, monkeypatch) -> None:
+    monkeypatch.setattr(batch_writes, "write_batch", None)
+    links = [{"source": 1, "target": 2, "a`b": 1}, {"source": 1, "target": 3}]
+    assert db.load_nodes(ROWS, [label, "Other"], key="id") == LoadResult(created=3)
+    assert db.load_nodes([{}]) == LoadResult(created=1)
+    assert db.load_edges(links, label, source_key=(label, "id")) == LoadResult(created=2)
+    again = db.load_edges(links, label, source_key=(label, "id"), upsert=True)
+    assert again == LoadResult(updated=2)
 
 
 def test_an_upsert_updates_and_reports_bad_keys(db, label) -> None:
@@ -142,18 +185,27 @@ def test_edges_are_upserted_by_their_ends_and_key(db, label) -> None:
     assert sorted(db.edges(a, label=label).to_polars()["line"]) == [1, 2]
 
 
-def test_an_interrupted_load_is_finished_without_duplicates(db, label, monkeypatch) -> None:
-    frame, write = pd.DataFrame({"id": range(30)}), loading.write_batch
+@pytest.mark.parametrize("fault", ["lost response", "late timeout", "timeout", "refusal"])
+def test_an_interrupted_load_is_finished_without_duplicates(db, label, fault, monkeypatch) -> None:
+    """One statement has the fault. The response to the first request of a later batch is lost."""
+    frame, ask = pd.DataFrame({"id": range(30)}), db._connection.ask
 
-    def lose_a_response(connection, batch, timeout_s, key):
-        outcomes = write(connection, batch, timeout_s, key)
-        if key.endswith("-4"):
+    def interfere(request, timeout_s):
+        if request.idempotency_key.endswith("-4") and request.path == "/v1/cypher":
+            if fault in ("lost response", "late timeout"):
+                ask(request, timeout_s)
+            if fault != "lost response":
+                code = b"forbidden" if fault == "refusal" else b"timeout"
+                raise error_of_answer(500, b'{"code": "%b"}' % code)
             raise Unreachable("server", OSError())
-        return outcomes
+        response = ask(request, timeout_s)
+        if request.idempotency_key.endswith("-8"):
+            raise Unreachable("server", OSError())
+        return response
 
     with monkeypatch.context() as patch:
-        patch.setattr(loading, "write_batch", lose_a_response)
-        with pytest.raises(Unreachable) as raised:
+        patch.setattr(db._connection, "ask", interfere)
+        with pytest.raises((Unreachable, Timeout)) as raised:
             db.load_nodes(frame, label)
     key = raised.value.retry_with
     assert db.load_nodes(frame, label, idempotency_key=key) == LoadResult(created=30)

@@ -15,8 +15,9 @@ from kotoba_client._async.writes import AsyncWrites
 from kotoba_client.array_values import Frame
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
-from kotoba_client.progress import Progress
-from kotoba_client.row_operations import EdgeRows, NodeKey, NodeRows, require_columns
+from kotoba_client.progress import Progress, reporting
+from kotoba_client.row_batches import NodeKey, batches_of, by_column, require_columns
+from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["AsyncClient"]
 
@@ -45,7 +46,7 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         progress: Progress = True,
         idempotency_key: str | None = None,
     ) -> LoadResult:
-        """Write a node for each row of a pandas or polars DataFrame, or of an Arrow table.
+        """Write a node for each row of a DataFrame, an Arrow table or stream, or a list of dicts.
 
         With ``key`` columns, a row updates the node that has its key and the first label, and a
         missing value removes that property. The unique index for this is created if necessary.
@@ -60,10 +61,11 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         if key:
             await ensure_unique_index(self, labels[0], key, self._timeout_s)
             await warn_of_replaced_dates(self, frame, labels[0], key)
-        rows, subject = NodeRows(labels, key), f"{':'.join(labels)} nodes".lstrip()
-        return await load(
-            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
-        )
+        rows, batches = NodeRows(labels, bool(key)), batches_of(frame, key=key or None)
+        with reporting(progress, f"{':'.join(labels)} nodes".lstrip(), len(frame)) as report:
+            return await load(
+                self._connection, batches, rows, report, idempotency_key, self._timeout_s
+            )
 
     async def load_edges(
         self,
@@ -94,10 +96,13 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         ends = await find_ends(self.using(consistency="strong"), frame, columns)
         if upsert or key:
             await warn_of_replaced_dates(self, frame, label, key, edges=True)
-        rows, subject = EdgeRows(label, ends, key, upsert), f"{label} edges"
-        return await load(
-            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
-        )
+        rows = EdgeRows(label, is_upsert=upsert or bool(key))
+        order = by_column(frame, source) if len(frame) else None  # a batch then reads fewer nodes
+        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
+        with reporting(progress, f"{label} edges", len(frame)) as report:
+            return await load(
+                self._connection, batches, rows, report, idempotency_key, self._timeout_s
+            )
 
 
 def _node_key(key: NodeKey | None) -> NodeKey | None:

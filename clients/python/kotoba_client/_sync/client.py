@@ -17,8 +17,9 @@ from kotoba_client._sync.writes import Writes
 from kotoba_client.array_values import Frame
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
-from kotoba_client.progress import Progress
-from kotoba_client.row_operations import EdgeRows, NodeKey, NodeRows, require_columns
+from kotoba_client.progress import Progress, reporting
+from kotoba_client.row_batches import NodeKey, batches_of, by_column, require_columns
+from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["Client"]
 
@@ -47,7 +48,7 @@ class Client(Statements, Reads, Writes, Administration):
         progress: Progress = True,
         idempotency_key: str | None = None,
     ) -> LoadResult:
-        """Write a node for each row of a pandas or polars DataFrame, or of an Arrow table.
+        """Write a node for each row of a DataFrame, an Arrow table or stream, or a list of dicts.
 
         With ``key`` columns, a row updates the node that has its key and the first label, and a
         missing value removes that property. The unique index for this is created if necessary.
@@ -62,10 +63,9 @@ class Client(Statements, Reads, Writes, Administration):
         if key:
             ensure_unique_index(self, labels[0], key, self._timeout_s)
             warn_of_replaced_dates(self, frame, labels[0], key)
-        rows, subject = NodeRows(labels, key), f"{':'.join(labels)} nodes".lstrip()
-        return load(
-            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
-        )
+        rows, batches = NodeRows(labels, bool(key)), batches_of(frame, key=key or None)
+        with reporting(progress, f"{':'.join(labels)} nodes".lstrip(), len(frame)) as report:
+            return load(self._connection, batches, rows, report, idempotency_key, self._timeout_s)
 
     def load_edges(
         self,
@@ -96,10 +96,11 @@ class Client(Statements, Reads, Writes, Administration):
         ends = find_ends(self.using(consistency="strong"), frame, columns)
         if upsert or key:
             warn_of_replaced_dates(self, frame, label, key, edges=True)
-        rows, subject = EdgeRows(label, ends, key, upsert), f"{label} edges"
-        return load(
-            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
-        )
+        rows = EdgeRows(label, is_upsert=upsert or bool(key))
+        order = by_column(frame, source) if len(frame) else None  # a batch then reads fewer nodes
+        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
+        with reporting(progress, f"{label} edges", len(frame)) as report:
+            return load(self._connection, batches, rows, report, idempotency_key, self._timeout_s)
 
 
 def _node_key(key: NodeKey | None) -> NodeKey | None:

@@ -3,36 +3,33 @@
 """Loads the rows of a data frame as nodes or edges, in batches.
 
 A batch of creations covers a fixed range of rows, and its idempotency key is that of the load plus
-its first row. So a repeated load replays a batch or is refused, and never writes a row twice.
-Upserts need no key.
+the start of that range. So a repeated load replays a batch or is refused, and never writes a row
+twice.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
-from contextlib import closing
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from time import monotonic
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
-from kotoba_client._sync.bulk import BATCH_BYTES, Outcome, write_batch
+from kotoba_client._sync.batch_writes import BatchWriter
 from kotoba_client._sync.connection import Connection
-from kotoba_client._sync.world import each, in_order, sleep
+from kotoba_client._sync.world import sleep
 from kotoba_client.array_values import Frame
 from kotoba_client.conditions import Condition, prop
-from kotoba_client.errors import IdempotencyKeyReused, KotobaError, ProblemError, RetryError
-from kotoba_client.load_results import LoadIncomplete, LoadResult, RowFailure
+from kotoba_client.errors import IdempotencyKeyReused, InvalidRequest, KotobaError
+from kotoba_client.load_results import LoadIncomplete, LoadResult
 from kotoba_client.models import Index, Node
-from kotoba_client.progress import Progress, reporting
 from kotoba_client.routing import new_key
-from kotoba_client.row_operations import EdgeRows, End, NodeKey, NodeRows, comparable
-from kotoba_client.values import to_json
+from kotoba_client.row_batches import Batch, End, NodeKey, comparable
+from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["ensure_unique_index", "find_ends", "load"]
 
-BATCH_ROWS: Final = 1_000
-BATCHES_IN_FLIGHT: Final = 4
 LOOKUP_KEYS: Final = 1_000
 POLL_S: Final = 0.1
 
@@ -46,44 +43,26 @@ class _Client(Protocol):
     def find_nodes(self, labels: str, *, where: Condition) -> Iterable[Node]: ...
 
 
-class _Batch(NamedTuple):
-    start: int
-    lines: dict[int, bytes]
-    """The encoded operation of each row."""
-    failures: list[RowFailure]
-
-
 def load(
     connection: Connection,
-    frame: Frame,
+    batches: Iterable[Batch],
     rows: NodeRows | EdgeRows,
-    subject: str,
-    progress: Progress,
+    report: Callable[[int], object],
     idempotency_key: str | None,
     timeout_s: float,
 ) -> LoadResult:
-    """Write all rows. Raises LoadIncomplete at the end if some failed."""
+    """Write all rows, and ``report`` their number. Raises LoadIncomplete at the end if some failed.
+
+    One batch is written at a time. Concurrent statements would wait for each other's locks.
+    """
     load_key = idempotency_key or new_key()
     prefix = sha256(load_key.encode()).hexdigest()[:32]
-
-    def write(batch: _Batch) -> list[tuple[_Batch, list[Outcome]]]:
-        if not batch.lines:
-            return [(batch, [])]
-        key = None if rows.is_upsert else f"{prefix}-{batch.start}"
-        outcomes = write_batch(connection, b"\n".join(batch.lines.values()), timeout_s, key)
-        for outcome in outcomes:
-            if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
-                raise outcome
-        return [(batch, outcomes)]
-
-    result = LoadResult()
+    writer = BatchWriter(connection, rows, timeout_s)
+    result = writer.result
     try:
-        with reporting(progress, subject) as report:
-            batches = each(_batches(frame, rows))
-            with closing(in_order(write, batches, BATCHES_IN_FLIGHT)) as written:
-                for batch, outcomes in written:
-                    _count(result, batch, outcomes)
-                    report(result.created + result.updated + len(result.failures), len(frame))
+        for batch in batches:
+            writer.write(batch, None if rows.is_upsert else f"{prefix}-{batch.start}")
+            report(result.created + result.updated + len(result.failures))
     except IdempotencyKeyReused:
         raise
     except BaseException as error:  # also an interrupt in a notebook
@@ -95,36 +74,6 @@ def load(
         result.failures.sort()
         raise LoadIncomplete(result)
     return result
-
-
-def _batches(frame: Frame, rows: NodeRows | EdgeRows) -> Iterator[_Batch]:
-    for start in range(0, len(frame), BATCH_ROWS):
-        batch, size = _Batch(start, {}, []), 0
-        for position, row in enumerate(frame.rows(start, start + BATCH_ROWS), start):
-            try:
-                line = to_json(rows.operation(position, row))
-                if len(line) > BATCH_BYTES:
-                    raise ValueError(f"the row is larger than {BATCH_BYTES >> 20} MiB")
-            except (TypeError, ValueError) as error:
-                batch.failures.append(RowFailure(position, str(error)))
-                continue
-            if size + len(line) > BATCH_BYTES:
-                yield batch
-                batch, size = _Batch(position, {}, []), 0
-            batch.lines[position] = line
-            size += len(line) + 1
-        yield batch
-
-
-def _count(result: LoadResult, batch: _Batch, outcomes: Sequence[Outcome]) -> None:
-    result.failures += batch.failures
-    for position, outcome in zip(batch.lines, outcomes, strict=True):
-        if isinstance(outcome, ProblemError):
-            result.failures.append(RowFailure(position, str(outcome)))
-        elif outcome.created is False:
-            result.updated += 1
-        else:
-            result.created += 1
 
 
 def ensure_unique_index(client: _Client, label: str, key: Sequence[str], timeout_s: float) -> None:
@@ -166,24 +115,27 @@ def find_ends(
     """Find the nodes that ``columns`` name: through an index, or else in one scan per key."""
     wanted: dict[NodeKey, dict[Hashable, Any]] = defaultdict(dict)
     for column, key in columns:
-        if key is not None:
+        if key is not None and len(frame):
             values = frame.column(column)
             wanted[key] |= {comparable(value): value for value in values if value is not None}
     found = {key: _cids(client, key, values) for key, values in wanted.items()}
-    return [End(column, key, found[key] if key else {}) for column, key in columns]
+    return [End(column, key, found.get(key, {}) if key else {}) for column, key in columns]
 
 
 def _cids(client: _Client, key: NodeKey, wanted: dict[Hashable, Any]) -> dict[Hashable, list[str]]:
     label, name = key
+
+    def found(conditions: Iterable[Condition]) -> dict[Hashable, list[str]]:
+        cids: dict[Hashable, list[str]] = defaultdict(list)
+        for condition in conditions:
+            for node in client.find_nodes(label, where=condition):
+                if (value := comparable(node[name])) in wanted:
+                    cids[value].append(node.cid)
+        return cids
+
     if any(index.state == "ready" for index in _indexes(client, label, [name])):
         values = list(wanted.values())
         starts = range(0, len(values), LOOKUP_KEYS)
-        conditions = [prop(name).is_in(values[at : at + LOOKUP_KEYS]) for at in starts]
-    else:
-        conditions = [prop(name).exists()]
-    cids: dict[Hashable, list[str]] = defaultdict(list)
-    for condition in conditions:
-        for node in client.find_nodes(label, where=condition):
-            if (value := comparable(node[name])) in wanted:
-                cids[value].append(node.cid)
-    return cids
+        with suppress(InvalidRequest, TypeError, ValueError):  # a list, or a value of a bad row
+            return found(prop(name).is_in(values[at : at + LOOKUP_KEYS]) for at in starts)
+    return found([prop(name).exists()])
