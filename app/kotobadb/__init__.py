@@ -16,13 +16,17 @@ from __future__ import annotations
 import os
 import re
 import warnings
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 from kotoba_client import Client
+from kotoba_client.progress import Progress
 from kotobadb._connection import OpenedConnection, OpenFailed
+from kotobadb._graph_load import GraphLoadResult, load_tables
+from kotobadb._tables import Key, is_networkx, of_networkx, tables_of
 
-__all__ = ["Database", "FormatUpgradeWarning", "OpenFailed", "open"]
+__all__ = ["Database", "FormatUpgradeWarning", "GraphLoadResult", "OpenFailed", "open"]
 
 
 class FormatUpgradeWarning(UserWarning):
@@ -52,6 +56,32 @@ class Database(Client):
     def auth(self) -> tuple[str, str]:
         """The user name and password for both URLs. The password is an administrator's API key."""
         return "neo4j", self._connection.key
+
+    def load_graph(
+        self,
+        nodes: Any = None,
+        edges: Mapping[tuple[str, str, str], Any] | None = None,
+        *,
+        key: Key = "id",
+        source: str = "source",
+        target: str = "target",
+        progress: Progress = True,
+    ) -> GraphLoadResult:
+        """Load a NetworkX graph, or tables of nodes by label and of edges by their ends and label::
+
+            db.load_graph({"Person": people}, {("Person", "KNOWS", "Person"): knows}, key="id")
+
+        Nodes are upserted by the column ``key``, which may also map labels to columns. The columns
+        ``source`` and ``target`` of an edge hold such keys. Each table is stored as by
+        :meth:`load_nodes` or :meth:`load_edges`, but a database that never had data is filled by
+        the faster bulk import. If rows fail, the others are written and LoadIncomplete is raised.
+        """
+        if is_networkx(nodes) and edges is None:
+            tables = of_networkx(nodes, key)
+        else:
+            nodes, edges = {} if nodes is None else nodes, {} if edges is None else edges
+            tables = tables_of(nodes, edges, key, (source, target))
+        return load_tables(self, self.http_url, self.auth[1], tables, progress)
 
     def __repr__(self) -> str:
         return f"<kotobadb.Database {self._connection}>"

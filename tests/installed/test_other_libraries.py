@@ -6,7 +6,9 @@ would download every wheel to do so.
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -105,3 +107,19 @@ def test_the_readme_and_a_streamlit_page_run_beside_other_libraries(tmp_path: Pa
     (tmp_path / "page.py").write_text(page)
     (tmp_path / "reruns.py").write_text(RERUNS)
     run(python, "reruns.py", folder=tmp_path)
+
+
+def test_the_example_notebook_runs_in_jupyter(tmp_path: Path) -> None:
+    python = tmp_path / "environment/bin/python"
+    uv("venv", "--python", sys.executable, python.parents[1])
+    libraries = ("pandas", "networkx", "matplotlib", "ipykernel", "nbclient")
+    uv("pip", "install", "--python", python, copy_of_the_project(tmp_path / "project"), *libraries)
+    notebook = Path(shutil.copy(ROOT / "examples/citations.ipynb", tmp_path))
+    run(python.with_name("jupyter"), "execute", "--inplace", notebook, folder=tmp_path)
+
+    cells = json.loads(notebook.read_text())["cells"]
+    outputs = [output for cell in cells for output in cell.get("outputs", ())]
+    printed = "".join("".join(output.get("text", "")) for output in outputs)
+    assert "graph: 1,200,001 of 1,200,001 rows (100%)" in printed
+    assert "1,200,001 nodes and relationships" in printed
+    assert "image/png" in outputs[-1]["data"]

@@ -69,11 +69,17 @@ class Api:
     """A retrying client of the whole cluster; an async context manager.
 
     A request is retried for ``patience_s`` before GaveUp is raised. While no request succeeds,
-    ``waiting`` is called repeatedly with the reason.
+    ``waiting`` is called repeatedly with the reason. Without ``api_key``, it has the command's
+    credentials.
     """
 
     def __init__(
-        self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _ignore
+        self,
+        url: str,
+        *,
+        patience_s: float,
+        waiting: Callable[[str], None] = _ignore,
+        api_key: str | None = None,
     ) -> None:
         self.cluster_id = ""
         self._database_id = ""
@@ -85,7 +91,7 @@ class Api:
         self._last_success = time.monotonic()
         self._cluster = AsyncClient(
             url,
-            **credentials(),
+            **(credentials() if api_key is None else {"api_key": api_key}),
             tls=tls_for(url),
             timeout_s=patience_s,
             on_retry=lambda error: self._repeat(failure_line(error)),

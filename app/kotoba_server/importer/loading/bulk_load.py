@@ -179,17 +179,27 @@ class BulkLoad:
                 "also with corrected files",
                 exit_code=error.exit_code,
             ) from None
-        await self._finish()
-        await watch_cache_build(self._api, self._meter)
+        await self.finish()
         return reports
 
-    async def _finish(self) -> None:
+    async def finish(self) -> None:
+        """Return when the cluster has verified and cached the chunks that the ledger records."""
         total = archived.added(*self._ledger.chunks.sums())
         body = {"sum": f"{total:064x}"}
         answer = await self._api.request("POST", f"{self._path}/finish", body=body)
         status = await watch(self._api, self._meter, answer.json())
         require_done(status)
         self._ledger.finish_bulk_load()
+        await watch_cache_build(self._api, self._meter)
+
+    async def abandon(self) -> None:
+        """Return when the cluster is open again: empty, or complete if it is too late for that."""
+        status = await last_restore(self._api)
+        ids = self._ledger.import_id, self._ledger.next_import_id
+        if status is not None and status["initial"] in ids:
+            if status["state"] not in (*_TOO_LATE, "emptying", "given_up"):
+                await self._api.request("DELETE", PATH, accept=(400, 409))  # it may be opening now
+            await watch(self._api, self._meter, await last_restore(self._api) or status)
 
     async def carry(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
         """Send a chunk. Its rows are validated before the first ``await``, hence in chunk order."""

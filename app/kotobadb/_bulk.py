@@ -1,0 +1,169 @@
+"""Sends the tables of ``load_graph`` through the bulk import, if the database never had data.
+
+The import only takes the rows that it can store. It leaves all others to ``load_nodes`` and
+``load_edges``, which thus decide and word every failure that needs a server.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from kotoba_client import KotobaError, LoadResult
+from kotoba_client.row_batches import Batch, End, batches_of, comparable
+from kotoba_client.values import to_json
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api, GaveUp
+from kotoba_server.importer.ledger import Counts, Ledger
+from kotoba_server.importer.loading.bulk_load import BulkLoad
+from kotoba_server.importer.model.rows import ColumnBatch, Names
+from kotoba_server.importer.progress import Meter
+from kotobadb._tables import EdgeTable, NodeTable, Tables
+
+__all__ = ["Loaded", "bulk_load"]
+
+_PATIENCE_S: Final = 300.0
+
+
+class Loaded(NamedTuple):
+    """The outcome for one table, and the positions of the rows that are left."""
+
+    result: LoadResult
+    left: list[int]
+
+
+def bulk_load(
+    url: str, api_key: str, tables: Tables, advance: Callable[[int], None], *, is_quiet: bool
+) -> list[Loaded] | None:
+    """Return an outcome for each table, or None if the database takes no bulk load.
+
+    The work has its own thread, since a notebook's already runs an event loop. That thread reopens
+    the database after an error or an interrupt, and a second interrupt does not stop it.
+    """
+    loop = asyncio.new_event_loop()
+    task = loop.create_task(_run(url, api_key, tables, advance, _Meter(is_quiet)))
+
+    def run() -> list[Loaded] | None:
+        with closing(loop):
+            return loop.run_until_complete(task)
+
+    with ThreadPoolExecutor(1, "kotoba load_graph") as thread:
+        try:
+            return thread.submit(run).result()
+        except CommandFailed as error:
+            raise KotobaError(f"the graph was not loaded: {error}") from error
+        finally:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(task.cancel)
+
+
+class _Meter(Meter):
+    """Shows the long phases after the last row."""
+
+    def __init__(self, is_quiet: bool) -> None:
+        super().__init__(None)
+        self._is_quiet = is_quiet
+
+    def text(self, position: float) -> str:
+        return "" if self._is_quiet else super().text(position)
+
+    def note(self, line: str) -> None:
+        if not self._is_quiet and line.startswith("waiting"):
+            super().note(line)
+
+
+async def _run(
+    url: str, api_key: str, tables: Tables, advance: Callable[[int], None], meter: Meter
+) -> list[Loaded] | None:
+    with TemporaryDirectory() as folder, closing(Ledger(Path(folder, "state"))) as ledger:
+        async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting, api_key=api_key) as api:
+            bulk = BulkLoad(api, ledger, meter)
+            beginning = asyncio.ensure_future(bulk.begin(again=False))
+            try:
+                try:
+                    await asyncio.shield(beginning)
+                except CommandFailed as error:
+                    if isinstance(error, GaveUp):
+                        raise
+                    return None
+                sender = _Sender(bulk, ledger, advance)
+                loaded = [await sender.nodes(table) for table in tables.nodes]
+                loaded += [await sender.edges(table) for table in tables.edges]
+                await bulk.finish()
+            except BaseException:
+                await asyncio.gather(beginning, return_exceptions=True)
+                await bulk.abandon()
+                raise
+    return loaded
+
+
+class _Sender:
+    def __init__(self, bulk: BulkLoad, ledger: Ledger, advance: Callable[[int], None]) -> None:
+        self._bulk, self._ledger, self._advance = bulk, ledger, advance
+        self._names = defaultdict[str, dict[Hashable, list[str]]](dict)
+        """For each label, the ledger's name for the stored node of each key."""
+        self._unfinished: set[str] = set()
+        """The labels of tables with rows that are left, which a later table must not overtake."""
+
+    async def nodes(self, table: NodeTable) -> Loaded:
+        if self._unfinished.isdisjoint(table.labels):
+            loaded = await self._nodes(table)
+        else:
+            loaded = Loaded(LoadResult(), list(range(len(table.frame))))
+        self._unfinished.update(table.labels if loaded.left else ())
+        return loaded
+
+    async def _nodes(self, table: NodeTable) -> Loaded:
+        file, loaded = self._file(table), Loaded(LoadResult(), [])
+        for batch in batches_of(table.frame, key=[table.key]):
+            loaded.result.failures += batch.failures
+            names = [f"{file}.{position}" for position in batch.positions]
+            left = await self._send(file, batch, table.labels, [names], loaded)
+            rows = zip(batch.positions, map(comparable, batch.key[table.key]), names, strict=True)
+            stored = {key: [name] for position, key, name in rows if position not in left}
+            self._names[table.labels[0]] |= stored
+            self._advance(len(batch.failures))
+        return loaded
+
+    async def edges(self, table: EdgeTable) -> Loaded:
+        file, loaded = self._file(table), Loaded(LoadResult(), [])
+        columns = zip(table.columns, table.keys, strict=True)
+        ends = [End(column, key, self._names[key[0]]) for column, key in columns]
+        for batch in batches_of(table.frame, ends=ends):
+            loaded.left.extend(failure.row for failure in batch.failures)
+            await self._send(file, batch, table.label, batch.ends, loaded)
+        return loaded
+
+    def _file(self, table: NodeTable | EdgeTable) -> int:
+        return self._ledger.files.open(repr(table.name).encode(), table.title, 1).file
+
+    async def _send(
+        self, file: int, batch: Batch, labels: Any, names: Sequence[list[str]], loaded: Loaded
+    ) -> set[int]:
+        """Return the positions of the rows that are left."""
+        left, count = set(batch.positions), len(batch.positions)
+        if count and (properties := _as_json(batch.key | batch.properties)) is not None:
+            named = tuple(Names("", column) for column in names)
+            rows = ColumnBatch(batch.positions, named, [labels] * count, properties)
+            arrived = await self._bulk.carry(file, f"{self._ledger.import_id}:{file}", [rows])
+            counts = Counts(count, arrived.created)
+            self._ledger.chunks.finish(file, batch.start, counts, arrived.nodes, [], arrived.total)
+            left = {error.line for error in arrived.errors}
+        loaded.result.created += count - len(left)
+        loaded.left.extend(left)
+        self._advance(count - len(left))
+        return left
+
+
+def _as_json(columns: dict[str, list[Any]]) -> dict[str, Sequence[Any]] | None:
+    with suppress(TypeError, ValueError):
+        return msgspec.json.decode(to_json(columns), type=dict[str, Sequence[Any]])
+    return None
