@@ -76,6 +76,9 @@ SUBJECTS: Final = {
             "benchmarks.writes.batches", "What do UNWIND batches cost, beside another release?"
         ),
         Benchmark(
+            "benchmarks.writes.frames", "What does loading tables cost, beside Ladybug and Neo4j?"
+        ),
+        Benchmark(
             "benchmarks.writes.large_transactions",
             "What time and memory do the largest transactions take?",
         ),
