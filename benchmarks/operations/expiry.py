@@ -21,7 +21,7 @@ from neo4j import GraphDatabase, Query, Session
 from benchmarks.harness.command import say
 from cluster_core.common.scheduling.pacer import WINDOW_S
 from cluster_core.coordinator.statements.execution.expiry import PAGE_MAX
-from cluster_core.cypher.expiry import DueElements
+from cluster_core.cypher.schema.expiry import DueElements
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 
 _KEYS: Final = 1_000

@@ -368,7 +368,9 @@ class LimitConfig:
     """Maximum size of one list, map or string that a Cypher statement builds, compares or returns.
     A value is processed in one step, so a much higher limit delays heartbeats.
 
-    The default is a list of just over a million numbers, as ``cypher/sizes.py`` weighs it."""
+    The default is a list of just over a million numbers, as ``cypher/semantics/sizes.py`` weighs
+    it.
+    """
     cypher_response_bytes_max: int = _setting(128 << 20, Subject.QUERIES, ge=8 << 20)
     """Maximum size as sent of a Cypher response, or of one part of a streamed one.
 

@@ -14,5 +14,6 @@ A statement passes through five stages::
 ``engine.py`` is the entry point: it caches statements, and ``prepared/`` runs them. The engine
 reads and writes the graph only through the interface in ``store.py``, which
 :mod:`cluster_core.coordinator.statements` implements with snapshots and transactions.
-``functions/`` and ``procedures/`` hold the built-in functions and procedures.
+``functions/`` and ``procedures/`` hold the built-in functions and procedures, ``semantics/`` the
+operations on values, and ``schema/`` the meaning of indexes, constraints and expiry.
 """

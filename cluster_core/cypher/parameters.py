@@ -56,7 +56,7 @@ def _converted(value: Any, reasons: list[str]) -> Datum:
     if type(value) is dict and {str}.issuperset(map(type, value)):
         is_flat = _LEAVES.issuperset(map(type, value.values()))
         return value if is_flat else {key: _entry(item, reasons) for key, item in value.items()}
-    from cluster_core.cypher.python_values import from_python, from_record
+    from cluster_core.cypher.semantics.python_values import from_python, from_record
 
     return from_python(value, from_record)
 

@@ -307,7 +307,9 @@ class Reads(Protocol):
         ...
 
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
-        """For each integer id (:mod:`cluster_core.cypher.ids`), the elements that have it."""
+        """For each integer id (:mod:`cluster_core.cypher.semantics.ids`), the elements that have
+        it.
+        """
         ...
 
     def search(
@@ -422,7 +424,7 @@ class CacheAccess(Protocol):
 
 
 PlainMaps = list[dict[str, Value]]
-"""Properties whose values are all short (``property_values.py``)."""
+"""Properties whose values are all short (``semantics/property_values.py``)."""
 
 
 class Writes(Protocol):

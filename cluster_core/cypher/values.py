@@ -2,7 +2,7 @@
 
 Null, booleans, numbers, strings, bytes, lists and maps are exactly Python's built-in types, and are
 never mutated. Links, temporal values and points use the classes of stored properties. Python's
-``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
+``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.semantics.comparison`.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import history
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import Conflict, InvalidRequest, KotobaError, Overloaded, TooLarge
 from cluster_core.graph.requests.fingerprints import fingerprint_with_refs, transaction_fingerprint

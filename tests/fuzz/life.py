@@ -22,8 +22,8 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
 from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
-from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
-from cluster_core.coordinator.statements.execution.scatter import FragmentClient
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
+from cluster_core.coordinator.statements.execution.services.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused

@@ -1,7 +1,7 @@
 """Conversion between Cypher values and Bolt structures.
 
-An element id is the CID; the integer id is defined in :mod:`cluster_core.cypher.ids`. Bolt has no
-link type, so a link is sent as the text of its CID.
+An element id is the CID; the integer id is defined in :mod:`cluster_core.cypher.semantics.ids`.
+Bolt has no link type, so a link is sent as the text of its CID.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.ids import integer_id, integer_id_of
+from cluster_core.cypher.semantics.ids import integer_id, integer_id_of
 from cluster_core.cypher.values import Datum, Node, Path, Relationship
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.spatial import Point

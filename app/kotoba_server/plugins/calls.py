@@ -19,7 +19,7 @@ from cluster_core.cypher.procedures import Invocation, Pages, Procedure, Records
 from cluster_core.cypher.procedures.apoc.dynamic import inside, results
 from cluster_core.cypher.procedures.signatures import built_in
 from cluster_core.cypher.runtime.cached.store import CachedStore
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum, Kind
 from kotoba_server.plugins.codec import Codec
 from kotoba_server.plugins.pool import Pool

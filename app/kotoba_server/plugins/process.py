@@ -22,7 +22,7 @@ from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.resources.resident import resident_bytes
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.workers.child import Child
-from cluster_core.cypher.sizes import require_room
+from cluster_core.cypher.semantics.sizes import require_room
 from cluster_core.errors import Overloaded, TooLarge
 from cluster_core.graph.model.values import encode_message
 from kotoba_server.plugins.protocol import LENGTH, PAGE_BYTES, Failed, Load, Reply, Request, framed

@@ -9,7 +9,7 @@ from cluster_core.catalog.credentials import Alias
 from cluster_core.catalog.database_table import folded
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.property_values import stored
+from cluster_core.cypher.semantics.property_values import stored
 from cluster_core.errors import AlreadyExists, InvalidRequest
 from cluster_core.graph.model.blocks import decode_properties, encode_properties
 

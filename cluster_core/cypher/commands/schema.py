@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.index_creation import checked_name, create_index
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.requirements import Requirements
+from cluster_core.cypher.schema.index_creation import checked_name, create_index
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum

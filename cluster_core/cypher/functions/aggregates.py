@@ -18,11 +18,11 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from cluster_core.cypher.arithmetic import add, divide, integer
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.semantics.arithmetic import add, divide, integer
+from cluster_core.cypher.semantics.comparison import sort_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.model.temporal import Duration
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from decimal import Decimal
 from typing import Final
 
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.sizes import bounded
-from cluster_core.cypher.type_specs import type_of
+from cluster_core.cypher.semantics.arithmetic import text_of
+from cluster_core.cypher.semantics.sizes import bounded
+from cluster_core.cypher.semantics.type_specs import type_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.values import INT_MAX, INT_MIN

@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
-from cluster_core.cypher.ids import integer_id
+from cluster_core.cypher.semantics.ids import integer_id
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.graph.model.cid import cid_text
 

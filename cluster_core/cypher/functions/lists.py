@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Final
 
-from cluster_core.cypher.coercion import coerced
-from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.sizes import ITEM_BYTES, require_room
+from cluster_core.cypher.semantics.coercion import coerced
+from cluster_core.cypher.semantics.comparison import equal
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Path
 
 __all__ = ["TABLE", "integers"]

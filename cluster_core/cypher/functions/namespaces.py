@@ -10,12 +10,12 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from cluster_core.cypher.comparison import equal, sort_key
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions import apoc
 from cluster_core.cypher.functions.apoc.declaration import items_of
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.sizes import bounded, character_bytes, require_room
+from cluster_core.cypher.semantics.comparison import equal, sort_key
+from cluster_core.cypher.semantics.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]

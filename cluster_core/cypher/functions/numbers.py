@@ -7,10 +7,10 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.cypher.arithmetic import divide, integer
-from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.semantics.arithmetic import divide, integer
+from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.values import Kind
 
 __all__ = ["TABLE"]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from cluster_core.cypher.functions.signatures import Accumulator
-from cluster_core.cypher.sizes import ITEM_BYTES, require_room, weight
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum
 
 __all__ = ["Selection"]

@@ -12,9 +12,9 @@ from typing import Protocol, TypeVar
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.types import Digest
-from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.regex.matcher import Matcher
+from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
 __all__ = [

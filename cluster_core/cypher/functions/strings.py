@@ -9,8 +9,14 @@ from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
-from cluster_core.cypher.normal_forms import normalized
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
+from cluster_core.cypher.semantics.normal_forms import normalized
+from cluster_core.cypher.semantics.sizes import (
+    ITEM_BYTES,
+    bounded,
+    character_bytes,
+    require_room,
+    text_bytes,
+)
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 

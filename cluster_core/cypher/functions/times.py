@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext, Meter
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.temporal import arithmetic, constructors, formats
 from cluster_core.cypher.values import KINDS, Datum, Kind
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned

@@ -28,7 +28,7 @@ from cluster_core.cypher.logical.operators import Deduplicate, Frozen
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
-from cluster_core.cypher.type_specs import simple
+from cluster_core.cypher.semantics.type_specs import simple
 from cluster_core.cypher.values import Kind
 
 __all__ = ["EVERYTHING", "Aspect", "Dependencies", "Footprint"]

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from cluster_core.common.cypher_names import backticked, backticked_if_needed
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.logical.operators import Frozen, Prefilter
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expression_parser import precedence
 from cluster_core.cypher.parser.expressions import Expression, Labels
+from cluster_core.cypher.semantics.arithmetic import text_of
 
 __all__ = ["ExplainFormatter"]
 

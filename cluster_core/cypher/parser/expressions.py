@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
 
-from cluster_core.cypher.type_specs import TypeSpec
+from cluster_core.cypher.semantics.type_specs import TypeSpec
 from cluster_core.cypher.values import Kind
 
 Direction = Literal["out", "in", "both"]

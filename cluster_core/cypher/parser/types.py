@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Final
 
-from cluster_core.cypher import type_specs
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.token_stream import TokenStream
-from cluster_core.cypher.type_specs import TypeSpec, list_of, simple, union
+from cluster_core.cypher.semantics import type_specs
+from cluster_core.cypher.semantics.type_specs import TypeSpec, list_of, simple, union
 
 __all__ = ["type_spec"]
 

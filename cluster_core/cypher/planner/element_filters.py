@@ -28,13 +28,13 @@ from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.node_usage import WITH_NODES, node_usage, parts_of
-from cluster_core.cypher.operators import truth
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.regex.matcher import SlowMatch
 from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions.closures import Closure, closure_of
+from cluster_core.cypher.semantics.operators import truth
 from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Relationship
 
 __all__ = ["ElementFilters", "WrittenNode", "WrittenRelationship"]

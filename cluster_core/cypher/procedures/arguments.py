@@ -6,12 +6,12 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import to_boolean
 from cluster_core.cypher.procedures.signatures import Invocation
-from cluster_core.cypher.property_values import are_short, stored
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.coercion import coerced
+from cluster_core.cypher.semantics.property_values import are_short, stored
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 from cluster_core.errors import InvalidRequest

@@ -30,7 +30,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import Table
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.signatures import Invocation
-from cluster_core.cypher.property_values import mixes_numbers
+from cluster_core.cypher.semantics.property_values import mixes_numbers
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import KINDS, Datum, Element, Node, Relationship
 

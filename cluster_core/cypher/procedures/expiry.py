@@ -8,11 +8,11 @@ from typing import Final
 
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.cypher.errors import argument_error
-from cluster_core.cypher.expiry import DueElements, epoch_ms, instant
 from cluster_core.cypher.notifications import never_expiring
 from cluster_core.cypher.procedures.arguments import option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.requirements import Requirements
+from cluster_core.cypher.schema.expiry import DueElements, epoch_ms, instant
 from cluster_core.cypher.store import Index
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge

@@ -11,8 +11,8 @@ from typing import Final
 
 from cluster_core.common.cypher_names import backticked
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
-from cluster_core.cypher.expiry import instant
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records
+from cluster_core.cypher.schema.expiry import instant
 from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named

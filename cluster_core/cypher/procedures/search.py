@@ -8,7 +8,6 @@ from functools import partial
 from typing import Final
 
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
-from cluster_core.cypher.index_creation import checked_name, create_index
 from cluster_core.cypher.parser.clauses import CreateIndex
 from cluster_core.cypher.procedures.arguments import option, present
 from cluster_core.cypher.procedures.search_filter import condition_of
@@ -19,6 +18,7 @@ from cluster_core.cypher.procedures.signatures import (
     Records,
     built_in,
 )
+from cluster_core.cypher.schema.index_creation import checked_name, create_index
 from cluster_core.cypher.store import IndexQuery, Of, Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.search.text import ANALYZERS

@@ -9,8 +9,8 @@ from typing import Final
 
 from cluster_core.columns.primitives.arrays import Spend
 from cluster_core.common.scheduling.time_slice import in_chunks
-from cluster_core.cypher.comparison import equal, less_or_equal
 from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.semantics.comparison import equal, less_or_equal
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.graph.model.ordering import family_range, order_key
 from cluster_core.search.conditions import Condition

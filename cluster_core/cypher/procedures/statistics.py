@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cluster_core.common.reports.statement_statistics import StatementSummary
 from cluster_core.cypher.procedures.signatures import Procedure, Records
-from cluster_core.cypher.sizes import DEPTH_MAX
+from cluster_core.cypher.semantics.sizes import DEPTH_MAX
 from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind
 

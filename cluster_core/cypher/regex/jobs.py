@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.regex.programs import Program, program_of
-from cluster_core.cypher.sizes import (
+from cluster_core.cypher.semantics.sizes import (
     INNER_BYTES,
     ITEM_BYTES,
     bounded,

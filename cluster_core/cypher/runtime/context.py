@@ -19,14 +19,19 @@ from cluster_core.columns.shard import Traffic
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.resources.memory import Reservation
 from cluster_core.common.scheduling.scheduler import Scheduler, give_way, scheduler
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
 from cluster_core.cypher.regex.jobs import Job
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
-from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, scalars_weight, weight
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import (
+    ITEM_BYTES,
+    WEIGHED_BYTES_PER_US,
+    scalars_weight,
+    weight,
+)
 from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Path, Relationship

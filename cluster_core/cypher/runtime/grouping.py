@@ -18,7 +18,6 @@ import numpy as np
 from cluster_core.columns.primitives.arrays import EMPTY, VECTOR_ROWS, Array
 from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.columns.tables.adjacency import pair_keys
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
 from cluster_core.cypher.runtime.vectors import (
     Coded,
@@ -34,7 +33,8 @@ from cluster_core.cypher.runtime.vectors import (
     typed_values,
 )
 from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
-from cluster_core.cypher.sizes import scalars_weight, weight
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import scalars_weight, weight
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import INT_MIN
 

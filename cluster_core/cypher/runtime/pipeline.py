@@ -41,7 +41,7 @@ from cluster_core.cypher.runtime.context import (
     row_bytes,
 )
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector, integers
-from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 

@@ -18,7 +18,7 @@ from cluster_core.cypher.runtime.context import (
     elements_in,
     size_of,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, text_bytes
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, text_bytes
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 

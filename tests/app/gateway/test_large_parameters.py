@@ -13,7 +13,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.resources import memory
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.cypher.sizes import text_bytes
+from cluster_core.cypher.semantics.sizes import text_bytes
 from cluster_core.errors import Overloaded
 from kotoba_server.bolt.packstream import Structure, unpack
 from kotoba_server.gateway.parsing.large_json import parse_object

@@ -15,7 +15,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.reports.status import IndexStatus
-from cluster_core.coordinator.statements.execution import schema
+from cluster_core.coordinator.statements.execution.services import schema
 from cluster_core.errors import InvalidRequest, NotFound, OutcomeUnknown, TooLarge
 from cluster_core.graph.requests.operations import (
     CreateEdge,

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, NamedTuple
 
-from cluster_core.cypher import comparison, operators
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.semantics import comparison, operators
 from cluster_core.graph.model.temporal import Date
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 

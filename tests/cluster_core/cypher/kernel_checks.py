@@ -7,13 +7,13 @@ from random import Random
 import numpy as np
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher import comparison, operators
 from cluster_core.cypher.functions import FUNCTIONS, FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions import closures, kernels
 from cluster_core.cypher.runtime.vectors import Numbers
+from cluster_core.cypher.semantics import comparison, operators
 from tests.cluster_core.cypher.regex.inline import INLINE
 
 OPERATORS = closures._BINARY | {

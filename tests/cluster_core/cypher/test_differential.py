@@ -16,12 +16,12 @@ from cluster_core.columns.reads import view
 from cluster_core.columns.tables import adjacency, properties
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.operators import accumulators
 from cluster_core.cypher.runtime.vectors import flat
+from cluster_core.cypher.semantics.comparison import sort_key
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.cypher.brute_force import (
     LABELS,

@@ -6,8 +6,8 @@ from random import Random
 import numpy as np
 import pytest
 
-from cluster_core.cypher import comparison
 from cluster_core.cypher.procedures.search_filter import condition_of
+from cluster_core.cypher.semantics import comparison
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Date, DateTime, Duration, LocalTime, Time

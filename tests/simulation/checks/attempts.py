@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.locking.claim_table import ClaimTable
 from cluster_core.txn.claims.leader import ClaimLeader

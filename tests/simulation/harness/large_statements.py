@@ -16,7 +16,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import wall_of
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.services.deletion import Deletion
 from cluster_core.coordinator.write import paged_items
 from cluster_core.replication import flush_loop
 from cluster_core.txn import read_validation

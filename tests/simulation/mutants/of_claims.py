@@ -7,15 +7,12 @@ from math import inf
 from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.execution import (
-    reservation_policy,
-    write_locks,
-    write_sets,
-)
-from cluster_core.coordinator.statements.execution.claim_builder import Extent
+from cluster_core.coordinator.statements.execution import write_sets
 from cluster_core.coordinator.statements.execution.isolation import serializable
-from cluster_core.coordinator.statements.execution.precision import StatementFilter
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.execution.locking import reservation_policy, write_locks
+from cluster_core.coordinator.statements.execution.locking.claim_builder import Extent
+from cluster_core.coordinator.statements.execution.locking.precision import StatementFilter
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.binder import bound_tree

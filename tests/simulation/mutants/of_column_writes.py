@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.scan.task_context import TaskContext
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant

@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.catalog.schema import expiry_policies
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
-from cluster_core.cypher.expiry import DueElements
+from cluster_core.cypher.schema.expiry import DueElements
 from cluster_core.jobs.ingest import driver
 from cluster_core.jobs.standby import puller
 from cluster_core.server import upkeep

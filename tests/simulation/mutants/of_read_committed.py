@@ -1,8 +1,8 @@
 """Mutants of read committed: of its snapshots, its locks, and the checks of its commit."""
 
 from cluster_core.coordinator.statements.execution import transactions
-from cluster_core.coordinator.statements.execution.history import Observation
 from cluster_core.coordinator.statements.execution.isolation import statement_locks
+from cluster_core.coordinator.statements.execution.isolation.history import Observation
 from cluster_core.coordinator.statements.execution.isolation.read_committed import ReadCommitted
 from cluster_core.coordinator.statements.execution.isolation.statement_claims import (
     StatementClaimBuilder,

@@ -13,7 +13,7 @@ from cluster_core.coordinator.derived.search.local_index import Content, LocalIn
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.derived.version_source import ChangeCursor
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.services.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
 from tests.simulation.mutants.hunt import Break, Mutant, Whole

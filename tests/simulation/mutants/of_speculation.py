@@ -5,8 +5,8 @@ from typing import Any
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.isolation.serializable import Serializable
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.replication.confirmed_leaders import Leader

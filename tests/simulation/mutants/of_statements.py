@@ -14,13 +14,9 @@ from cluster_core.catalog.schema import index_progress
 from cluster_core.catalog.schema.index_progress import IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution import (
-    batches,
-    history,
-    retry,
-    statements,
-)
+from cluster_core.coordinator.statements.execution import batches, retry, statements
 from cluster_core.coordinator.statements.execution.batches import Batches
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
 from cluster_core.errors import KotobaError
 from cluster_core.graph.requests.operations import CreateNode
 from tests.simulation.clients.workload import History

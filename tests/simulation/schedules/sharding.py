@@ -17,7 +17,8 @@ from cluster_core.columns.lifecycle import builder
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.derived.gathers import GatherServer
-from cluster_core.coordinator.statements.execution import fragment_server, history
+from cluster_core.coordinator.statements.execution import fragment_server
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.errors import Conflict, Unavailable
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.world import SimNode, World

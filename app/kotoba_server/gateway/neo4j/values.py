@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from orjson import dumps
 
-from cluster_core.cypher.arithmetic import text_of
-from cluster_core.cypher.ids import integer_id, integer_id_of
+from cluster_core.cypher.semantics.arithmetic import text_of
+from cluster_core.cypher.semantics.ids import integer_id, integer_id_of
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.entities import Edge, Vertex

@@ -19,7 +19,7 @@ from msgspec import Raw
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.workers.child import attach, data_limit
-from cluster_core.cypher.sizes import bounded, limiting_values
+from cluster_core.cypher.semantics.sizes import bounded, limiting_values
 from kotoba_server.plugins import protocol
 from kotoba_server.plugins.protocol import LENGTH, PAGE_BYTES, Close, Failed, Page, Rows, Start
 from kotoba_server.plugins.worker.loader import PluginLoader

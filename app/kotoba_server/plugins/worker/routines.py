@@ -12,7 +12,7 @@ from operator import or_
 from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
-from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
 from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal, Transaction
 from kotoba_server.plugins.protocol import Declaration

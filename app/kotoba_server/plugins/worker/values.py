@@ -8,7 +8,7 @@ from typing import Any, Final, NoReturn
 from msgspec.msgpack import Decoder, Encoder, Ext
 
 from cluster_core.cypher import values as cypher
-from cluster_core.cypher.python_values import from_python
+from cluster_core.cypher.semantics.python_values import from_python
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model import spatial
 from cluster_core.graph.model import values as stored

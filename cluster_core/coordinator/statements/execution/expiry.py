@@ -36,7 +36,7 @@ from cluster_core.coordinator.statements.execution.retry import (
 )
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads.statistics import Sample
-from cluster_core.cypher.expiry import BATCH_MAX, DueElements, ValueRange, intended_ms
+from cluster_core.cypher.schema.expiry import BATCH_MAX, DueElements, ValueRange, intended_ms
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.store import GraphStatistics, Of
 from cluster_core.cypher.values import Datum, Element

@@ -16,7 +16,7 @@ from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.derived.sharding import CATCH_UP_S
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.scatter import (
+from cluster_core.coordinator.statements.execution.services.scatter import (
     FRAGMENT,
     FragmentCall,
     FragmentResponse,
@@ -24,7 +24,7 @@ from cluster_core.coordinator.statements.execution.scatter import (
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.engine import run_fragment
 from cluster_core.cypher.functions.signatures import FunctionContext
-from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.semantics.sizes import limiting_values
 from cluster_core.errors import HistoryCollected, OutcomeUnknown, Unavailable
 
 __all__ = ["serve_fragment"]

@@ -19,8 +19,11 @@ from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.versioning.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.locking.write_locks import (
+    ATTEMPTS_MAX,
+    WriteLocks,
+)
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.execution.write_locks import ATTEMPTS_MAX, WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import as_operations, commit_item
 from cluster_core.coordinator.statements.results import (
     decode_stored_result,
@@ -35,7 +38,7 @@ from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.explain import with_zero_estimates
 from cluster_core.cypher.functions.signatures import FunctionContext
-from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.semantics.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Statement, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (

@@ -34,8 +34,8 @@ from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
 from cluster_core.coordinator.statements.execution.fragment_server import serve_fragment
+from cluster_core.coordinator.statements.execution.locking.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.notifier import Notifier
-from cluster_core.coordinator.statements.execution.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.retry import (
     RetryLoop,
     committed,

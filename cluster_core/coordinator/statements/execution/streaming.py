@@ -26,7 +26,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.retry import execute, result_of
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.semantics.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Statement, Table
 from cluster_core.errors import InvalidRequest, KotobaError, TooLarge
 

@@ -29,7 +29,6 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.graph_catalog import undo_additions
 from cluster_core.coordinator.statements.execution.isolation.base import Isolation, TransactionScope
 from cluster_core.coordinator.statements.execution.isolation.read_committed import ReadCommitted
 from cluster_core.coordinator.statements.execution.isolation.serializable import Serializable
@@ -37,6 +36,7 @@ from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
     prepare_statement,
 )
+from cluster_core.coordinator.statements.execution.services.graph_catalog import undo_additions
 from cluster_core.coordinator.statements.execution.streaming import (
     CLIENT_WAIT_S_MAX,
     SuspendedStatement,

@@ -29,7 +29,7 @@ from cluster_core.coordinator.statements.reads.snapshot_reader import (
     PAGE_MAX,
     SnapshotReader,
 )
-from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.semantics.property_values import are_short
 from cluster_core.cypher.store import Links, Search
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import UniqueKey

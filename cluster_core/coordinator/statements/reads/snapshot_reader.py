@@ -37,8 +37,8 @@ from cluster_core.coordinator.statements.reads.creation_order import (
 from cluster_core.coordinator.statements.reads.index_candidates import ENTRIES_PER_MATCH, tally_for
 from cluster_core.coordinator.statements.reads.procedure_reads import ProcedureReads
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
-from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
-from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.semantics.ids import candidate_partitions, entity_id_range, integer_id_of
+from cluster_core.cypher.semantics.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooLarge
 from cluster_core.graph.indexes.definitions import IndexDefinition

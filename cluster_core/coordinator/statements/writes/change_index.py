@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final, TypeAlias, cast
 
 from cluster_core.common.scheduling.scheduler import give_way
-from cluster_core.cypher.property_values import key_bytes, values_key
+from cluster_core.cypher.semantics.property_values import key_bytes, values_key
 from cluster_core.cypher.values import Element, Node, Relationship
 
 __all__ = ["ChangeIndexes", "Lookup", "labels_of"]

@@ -13,7 +13,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.security.write_policy import WriteAction, WritePolicy
 from cluster_core.coordinator.statements.writes.elements import Elements, is_new
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
-from cluster_core.cypher.property_values import with_float_lists
+from cluster_core.cypher.semantics.property_values import with_float_lists
 from cluster_core.cypher.store import Of, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import Forbidden

@@ -26,8 +26,8 @@ from cluster_core.coordinator.statements.writes.elements import identity_of, is_
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.cypher.ids import integer_id_of
-from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.semantics.ids import integer_id_of
+from cluster_core.cypher.semantics.property_values import are_short
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import NOT_YET

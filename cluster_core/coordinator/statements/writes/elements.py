@@ -16,8 +16,8 @@ from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
-from cluster_core.cypher.property_values import are_short
-from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.semantics.property_values import are_short
+from cluster_core.cypher.semantics.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.entities import Entity, Vertex

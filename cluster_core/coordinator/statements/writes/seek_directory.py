@@ -19,8 +19,8 @@ from cluster_core.common.types import EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import weight_of_all
 from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
-from cluster_core.cypher.property_values import values_key
-from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.semantics.property_values import values_key
+from cluster_core.cypher.semantics.sizes import property_text_bytes
 from cluster_core.cypher.store import Search
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import VERTEX

@@ -23,7 +23,7 @@ from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_memory import CHANGE_BYTES
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
-from cluster_core.cypher.property_values import are_short, with_float_lists
+from cluster_core.cypher.semantics.property_values import are_short, with_float_lists
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship

@@ -33,7 +33,7 @@ from cluster_core.coordinator.statements.writes.elements import (
 )
 from cluster_core.coordinator.statements.writes.seek_directory import SeekDirectories
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
-from cluster_core.cypher.property_values import (
+from cluster_core.cypher.semantics.property_values import (
     are_short,
     equals_nothing,
     key_bytes,

@@ -16,14 +16,14 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from cluster_core.cypher.arithmetic import integer, text_of
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.functions.aggregates import number_of
 from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
 from cluster_core.cypher.functions.selection import Selection
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.semantics.arithmetic import integer, text_of
+from cluster_core.cypher.semantics.comparison import sort_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.values import INT_MAX
 

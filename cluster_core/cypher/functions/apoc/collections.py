@@ -14,12 +14,12 @@ from functools import partial, reduce
 from itertools import accumulate, chain, dropwhile, groupby, repeat
 from typing import Final
 
-from cluster_core.cypher.arithmetic import add, integer, text_of
-from cluster_core.cypher.comparison import equivalence_key, greater, less, sort_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.semantics.arithmetic import add, integer, text_of
+from cluster_core.cypher.semantics.comparison import equivalence_key, greater, less, sort_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.model.temporal import Temporal
 from cluster_core.graph.model.values import INT_MAX, INT_MIN

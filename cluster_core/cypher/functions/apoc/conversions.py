@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.collections import distinct
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of, reading_all
@@ -18,7 +17,8 @@ from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.functions.strings import random_uuid
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.semantics.arithmetic import text_of
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal

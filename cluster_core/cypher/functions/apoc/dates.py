@@ -6,10 +6,10 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Final
 
-from cluster_core.cypher.arithmetic import integer, text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.declaration import apoc
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
+from cluster_core.cypher.semantics.arithmetic import integer, text_of
 from cluster_core.cypher.temporal.components import Parts, component, parts_of
 from cluster_core.cypher.temporal.patterns import Pattern, format_duration, pattern_of, zone_of
 from cluster_core.cypher.values import Datum

@@ -10,7 +10,7 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions import elements
 from cluster_core.cypher.functions.apoc.conversions import to_list
 from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
-from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.cypher.values import Datum, Kind, Node, Path, Relationship
 
 __all__ = ["TABLE"]

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, reading_all
 from cluster_core.cypher.functions.apoc.fingerprint_scope import FingerprintScope
 from cluster_core.cypher.functions.signatures import Meter
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.temporal import Temporal
 

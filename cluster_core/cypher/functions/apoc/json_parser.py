@@ -15,7 +15,7 @@ import msgspec
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Meter
-from cluster_core.cypher.sizes import DEPTH_MAX, bounded
+from cluster_core.cypher.semantics.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 

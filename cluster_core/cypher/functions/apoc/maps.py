@@ -8,12 +8,12 @@ from itertools import chain, repeat
 from types import NoneType
 from typing import Final
 
-from cluster_core.cypher.arithmetic import text_of
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of, to_boolean
 from cluster_core.cypher.functions.signatures import Meter
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.semantics.arithmetic import text_of
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 from cluster_core.graph.model.temporal import Temporal
 

@@ -17,7 +17,13 @@ from urllib.parse import quote_plus, unquote_plus
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
 from cluster_core.cypher.functions.signatures import Function, FunctionContext, Meter
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
+from cluster_core.cypher.semantics.sizes import (
+    ITEM_BYTES,
+    bounded,
+    character_bytes,
+    require_room,
+    text_bytes,
+)
 from cluster_core.cypher.values import Datum
 
 __all__ = ["TABLE"]

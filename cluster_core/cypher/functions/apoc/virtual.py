@@ -13,7 +13,7 @@ from typing import Final
 from cluster_core.common.types import id_of
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
 from cluster_core.cypher.functions.signatures import FunctionContext
-from cluster_core.cypher.property_values import stored
+from cluster_core.cypher.semantics.property_values import stored
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.values import Value

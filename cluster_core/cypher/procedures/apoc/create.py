@@ -7,11 +7,11 @@ from functools import partial
 from math import isfinite
 from typing import Final
 
-from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import virtual_node, virtual_relationship
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 

@@ -12,9 +12,9 @@ from functools import partial
 from typing import Final
 
 from cluster_core.common.cypher_names import backticked_if_needed
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.temporal import Temporal

@@ -18,7 +18,7 @@ from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.semantics.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.values import Datum, Kind
 

@@ -31,7 +31,7 @@ from cluster_core.cypher.procedures.arguments import (
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.semantics.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship

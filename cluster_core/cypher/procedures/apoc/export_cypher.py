@@ -15,7 +15,7 @@ from cluster_core.cypher.procedures.apoc.cypher_literals import literal, quoted
 from cluster_core.cypher.procedures.apoc.export_formats import Format
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option
 from cluster_core.cypher.procedures.indexes import create_statement
-from cluster_core.cypher.property_values import equals_nothing
+from cluster_core.cypher.semantics.property_values import equals_nothing
 from cluster_core.cypher.store import Index
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from cluster_core.common.spreadsheets import escaped, is_formula
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.conversions import JsonWriter
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.procedures.arguments import flag_option, option
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
 
 __all__ = ["CsvFormat", "Format", "JsonFormat", "TableFormat"]

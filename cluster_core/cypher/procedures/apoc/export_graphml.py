@@ -9,11 +9,11 @@ from operator import itemgetter
 from typing import Final
 from xml.sax.saxutils import escape
 
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.procedures.apoc.export_formats import Format
 from cluster_core.cypher.procedures.arguments import flag_option, option, strings
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 
 __all__ = ["GraphMlFormat"]

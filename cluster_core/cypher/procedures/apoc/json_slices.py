@@ -15,7 +15,7 @@ from msgspec import Raw
 
 from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.procedures.signatures import Invocation
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SlicedParser"]

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from cluster_core.cypher.sizes import require_room
+from cluster_core.cypher.semantics.sizes import require_room
 
 __all__ = ["JsonSplitter", "Piece"]
 

@@ -14,7 +14,7 @@ from cluster_core.cypher.procedures.apoc.json_slices import SlicedParser
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter, Piece
 from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
-from cluster_core.cypher.sizes import bounded, weight
+from cluster_core.cypher.semantics.sizes import bounded, weight
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 from cluster_core.files.errors import Unreadable

@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.apoc.dynamic import changes_since
 from cluster_core.cypher.procedures.arguments import present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
-from cluster_core.cypher.property_values import equals_nothing
+from cluster_core.cypher.semantics.comparison import equal
+from cluster_core.cypher.semantics.property_values import equals_nothing
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node
 from cluster_core.graph.model.values import Value

@@ -35,7 +35,7 @@ from cluster_core.cypher.procedures.signatures import (
     Records,
     built_in,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES, require_room
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Node
 
 __all__ = ["TABLE"]

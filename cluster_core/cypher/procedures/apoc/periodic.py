@@ -29,7 +29,7 @@ from cluster_core.cypher.procedures.apoc.dynamic import (
 )
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import BatchOutcome, Store
 from cluster_core.cypher.values import Datum, Kind

@@ -7,13 +7,13 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import elements_of, flag_option, option, storable
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.regex import matching
-from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.graph.model.values import Value
 

@@ -9,15 +9,15 @@ from itertools import product
 from typing import Final
 
 from cluster_core.common.security.actions import SCHEMA_LISTINGS
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.index_creation import declare
 from cluster_core.cypher.procedures.arguments import option, present, strings
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.schema.index_creation import declare
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import require_room, weight
 from cluster_core.cypher.store import Index, Search, Store
 from cluster_core.cypher.values import Datum, Kind
 

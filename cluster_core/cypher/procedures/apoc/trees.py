@@ -16,7 +16,7 @@ from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.arguments import flag_option, option, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship
 from cluster_core.graph.model.cid import cid_text
 

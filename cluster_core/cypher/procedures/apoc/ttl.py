@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.arithmetic import integer
 from cluster_core.cypher.errors import argument_error
-from cluster_core.cypher.expiry import BATCH_MAX
 from cluster_core.cypher.functions.apoc.dates import unit_ms
 from cluster_core.cypher.notifications import NO_EXPIRY_POLICY
 from cluster_core.cypher.procedures.arguments import elements_of, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
+from cluster_core.cypher.schema.expiry import BATCH_MAX
+from cluster_core.cypher.semantics.arithmetic import integer
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["FUNCTIONS", "TABLE"]

@@ -18,7 +18,7 @@ from cluster_core.cypher.change_log import EntityChange, Position
 from cluster_core.cypher.errors import InvalidChangeIdentifier
 from cluster_core.cypher.procedures.cdc.selectors import Event, require_valid, selects
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, Records
-from cluster_core.cypher.sizes import WEIGHED_BYTES_PER_US, weight
+from cluster_core.cypher.semantics.sizes import WEIGHED_BYTES_PER_US, weight
 from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import HistoryCollected, HistoryLost

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher.comparison import equal, equivalence_key
 from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.semantics.comparison import equal, equivalence_key
 from cluster_core.cypher.values import Datum
 
 __all__ = ["Event", "require_valid", "selects"]

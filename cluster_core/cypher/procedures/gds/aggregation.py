@@ -12,7 +12,6 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.ids import as_integer_id, integer_id_of_words
 from cluster_core.cypher.procedures.algo.options import Options
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.procedures.gds import catalog
@@ -27,6 +26,7 @@ from cluster_core.cypher.procedures.gds.graph import (
 )
 from cluster_core.cypher.procedures.gds.property_values import PropertyValues
 from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.semantics.ids import as_integer_id, integer_id_of_words
 from cluster_core.cypher.values import Datum, Kind, Node, kind_of
 
 __all__ = ["CypherProjection"]

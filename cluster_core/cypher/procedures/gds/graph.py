@@ -17,12 +17,12 @@ from cluster_core.algorithms.seeds import SEED_MAX
 from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
-from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.procedures.algo.jobs import distribution
 from cluster_core.cypher.procedures.algo.options import Selection
 from cluster_core.cypher.procedures.algo.subgraph import NODE_BYTES, Subgraph
 from cluster_core.cypher.procedures.arguments import elements_of
 from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.semantics.ids import integer_id
 from cluster_core.cypher.values import Datum, Node
 from cluster_core.graph.model.values import INT_MIN
 

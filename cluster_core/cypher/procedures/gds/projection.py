@@ -14,13 +14,13 @@ from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.ids import integer_id_of_words
 from cluster_core.cypher.procedures.algo.loading import load_subgraph
 from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options, Selection
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.gds.graph import ALL, Graph, Label, Relationships, name_of
 from cluster_core.cypher.procedures.gds.property_values import PropertyValues
 from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.semantics.ids import integer_id_of_words
 from cluster_core.cypher.store import Search
 from cluster_core.cypher.values import Datum, Kind
 

@@ -10,7 +10,6 @@ from typing import Final, TypeVar, cast
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.tables.table import as_ids
 from cluster_core.common.scheduling.time_slice import in_chunks
-from cluster_core.cypher.ids import as_integer_id
 from cluster_core.cypher.procedures.algo.jobs import page_rows
 from cluster_core.cypher.procedures.arguments import storable
 from cluster_core.cypher.procedures.gds.catalog import last_opened
@@ -22,6 +21,7 @@ from cluster_core.cypher.procedures.gds.graph import (
     values_of,
 )
 from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.semantics.ids import as_integer_id
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Node
 

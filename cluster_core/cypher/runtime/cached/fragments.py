@@ -33,7 +33,7 @@ from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, PieceUs
 from cluster_core.cypher.runtime.expressions.entity_lookup import entities_of
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Pipeline, flow_batches
 from cluster_core.cypher.runtime.vectors import Vector, typed_values
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Search
 from cluster_core.cypher.values import Datum, Element, Node
 from cluster_core.scan.plan import Comparison

@@ -11,7 +11,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Final
 
-from cluster_core.cypher.comparison import BY_OPERATOR
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.parser import expressions as tree
@@ -35,6 +34,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import (
 )
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Objects
+from cluster_core.cypher.semantics.comparison import BY_OPERATOR
 from cluster_core.cypher.values import Datum, Element
 
 __all__ = ["ExpressionGenerator", "constant_of"]

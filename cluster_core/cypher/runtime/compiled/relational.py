@@ -11,8 +11,8 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array
-from cluster_core.cypher.comparison import BY_OPERATOR, equivalence_key, sort_key
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.comparison import BY_OPERATOR, equivalence_key, sort_key
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum
 
 __all__ = [

@@ -25,7 +25,7 @@ from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.cached_texts import distinct_of
 from cluster_core.cypher.runtime.expressions.kernels.limits import reserve
 from cluster_core.cypher.runtime.vectors import Lists, Numbers, Strings, Vector
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 
 __all__ = ["cached_lists", "column_vector"]
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher import comparison, normal_forms, operators
 from cluster_core.cypher.binder.bound_tree import IdTest
-from cluster_core.cypher.dynamic_labels import label_names
 from cluster_core.cypher.errors import CypherError, ValidationFailed, type_error
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.ids import refuse_numbers
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Labels
 from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
+from cluster_core.cypher.semantics import comparison, normal_forms, operators
+from cluster_core.cypher.semantics.dynamic_labels import label_names
+from cluster_core.cypher.semantics.ids import refuse_numbers
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
 

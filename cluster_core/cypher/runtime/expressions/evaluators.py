@@ -22,7 +22,6 @@ import numpy as np
 from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
-from cluster_core.cypher.operators import truth
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.regex.matcher import SlowMatch
 from cluster_core.cypher.runtime import vectors
@@ -41,6 +40,7 @@ from cluster_core.cypher.runtime.expressions.closures import ERROR_WORK, Closure
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
+from cluster_core.cypher.semantics.operators import truth
 from cluster_core.cypher.values import Datum, Element, NotLoaded, Relationship, with_elements
 from cluster_core.errors import TooLarge
 

@@ -23,7 +23,7 @@ from cluster_core.cypher.runtime.vectors import (
     count_of,
     narrowed,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES, require_room, weight
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum
 
 __all__ = ["ListBuilder", "held_bytes"]

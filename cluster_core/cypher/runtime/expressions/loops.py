@@ -41,7 +41,7 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
     truths,
 )
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum
 
 __all__ = ["Comprehension", "Quantifier", "Reduce"]

@@ -6,11 +6,11 @@ from collections import defaultdict, deque
 from collections.abc import Hashable
 from dataclasses import dataclass
 
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.functions.positions import POSITIONED_ITEMS_MAX
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import batched
+from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 

@@ -53,7 +53,7 @@ from cluster_core.cypher.runtime.vectors import (
     typed_values,
 )
 from cluster_core.cypher.runtime.vectors.nested import stable_order
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.values import Datum, Node, Relationship
 from cluster_core.errors import TooLarge
 

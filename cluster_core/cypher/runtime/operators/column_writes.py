@@ -13,9 +13,9 @@ from operator import itemgetter
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
-from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.operators.write_order import WriteOrder
+from cluster_core.cypher.semantics.property_values import are_short
 from cluster_core.cypher.values import Datum, Element, Node
 
 __all__ = ["are_plain", "assign_all", "create_all", "is_worthwhile"]

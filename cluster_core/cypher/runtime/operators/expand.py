@@ -15,7 +15,6 @@ from cluster_core.columns.primitives.arrays import EMPTY, spread
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.binder.bound_tree import NamedPath
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
@@ -43,7 +42,13 @@ from cluster_core.cypher.runtime.operators.hops import (
 from cluster_core.cypher.runtime.operators.scans import paired
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage, batched
 from cluster_core.cypher.runtime.vectors import Lists, Nodes, Paths, Relationships, Vector
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.property_values import (
+    are_short,
+    key_bytes,
+    lookup_key,
+    values_key,
+)
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.scan.plan import Direction
 

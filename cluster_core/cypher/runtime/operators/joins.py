@@ -18,7 +18,6 @@ from typing import Final, NamedTuple, TypeAlias
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import EMPTY, Array, Postings, compute, cuts, spread
-from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import (
@@ -33,7 +32,8 @@ from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage, batched
 from cluster_core.cypher.runtime.vectors import Vector, concatenated, truths
-from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 

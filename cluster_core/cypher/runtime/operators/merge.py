@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Final
 
-from cluster_core.cypher.property_values import lookup_key, values_key
 from cluster_core.cypher.runtime.batches import RowBatch
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, Row, Rows
 from cluster_core.cypher.runtime.operators.column_writes import are_plain, create_all, is_worthwhile
@@ -22,6 +21,7 @@ from cluster_core.cypher.runtime.operators.updates import (
     maps_of,
 )
 from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, batched, flow_batches, prefetch
+from cluster_core.cypher.semantics.property_values import lookup_key, values_key
 from cluster_core.cypher.values import Datum, Node
 from cluster_core.graph.model.values import Value
 

@@ -14,7 +14,6 @@ from cluster_core.common.procedure_scope import in_procedure
 from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.security.actions import ADMINISTRATION, SCHEMA_CHANGES, SCHEMA_LISTINGS
 from cluster_core.common.security.principals import UNRESTRICTED
-from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, ReadOnlyProcedure, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
@@ -32,6 +31,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.in_transactions import adopted
 from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, batched
 from cluster_core.cypher.runtime.vectors import Nodes, Numbers
+from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import KINDS, Datum, Element, kind_of

@@ -10,7 +10,6 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, verdict_of
@@ -18,6 +17,7 @@ from cluster_core.cypher.runtime.expressions.kernels.lists import chunk_rows, li
 from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, OuterRows, Stage
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
+from cluster_core.cypher.semantics.operators import truth
 from cluster_core.cypher.values import Datum, kind_of
 
 _GROWTH: Final = 8

@@ -13,8 +13,6 @@ import numpy as np
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
-from cluster_core.cypher.ids import as_integer_id, refuse_numbers
-from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
@@ -22,7 +20,9 @@ from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.column_writes import is_worthwhile
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
 from cluster_core.cypher.runtime.vectors import Nodes
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.ids import as_integer_id, refuse_numbers
+from cluster_core.cypher.semantics.property_values import are_short
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, Node
 from cluster_core.errors import InvalidRequest

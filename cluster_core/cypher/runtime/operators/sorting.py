@@ -24,7 +24,6 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array, compute
 from cluster_core.columns.primitives.dense_ids import DenseIds
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
@@ -47,7 +46,8 @@ from cluster_core.cypher.runtime.vectors import (
     narrowed,
     temporals_of,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.comparison import sort_key
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum
 
 __all__ = ["Block", "Sort"]

@@ -12,12 +12,10 @@ from operator import itemgetter
 from typing import Final, NamedTuple, cast
 
 from cluster_core.cypher.binder.bound_tree import Independence, NamedPath, NewNode, NewRelationship
-from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.elements import properties_of
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Slot
-from cluster_core.cypher.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     ExecutionContext,
@@ -40,6 +38,8 @@ from cluster_core.cypher.runtime.pipeline import (
     BlockingStage,
     batched,
 )
+from cluster_core.cypher.semantics.dynamic_labels import label_names, relationship_type
+from cluster_core.cypher.semantics.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.float_lists import is_vector

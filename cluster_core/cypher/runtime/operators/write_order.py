@@ -14,13 +14,13 @@ from typing import NamedTuple, TypeAlias
 
 import numpy as np
 
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.write_history import WriteHistory
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import Numbers
+from cluster_core.cypher.semantics.comparison import sort_key
 from cluster_core.cypher.values import Element, Node
 from cluster_core.graph.model.values import Value
 

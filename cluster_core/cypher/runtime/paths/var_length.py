@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import EntityId
-from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.input_order import InterleavingStage
@@ -22,6 +21,7 @@ from cluster_core.cypher.runtime.operators.hops import (
     relationship_of,
 )
 from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
+from cluster_core.cypher.semantics.operators import truth
 from cluster_core.cypher.values import Node, Relationship
 from cluster_core.scan.plan import Direction
 

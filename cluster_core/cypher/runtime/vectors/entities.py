@@ -10,7 +10,7 @@ from cluster_core.columns.primitives.arrays import Array, gather
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import Table
 from cluster_core.cypher.runtime.vectors.flat import Coded
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Node, Relationship
 
 __all__ = ["Entities", "Nodes", "Relationships"]

@@ -13,8 +13,8 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.tables.properties import STRING_CHARACTERS_MAX
-from cluster_core.cypher.operators import truth
-from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.semantics.operators import truth
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum
 
 __all__ = [

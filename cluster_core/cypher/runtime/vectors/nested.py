@@ -21,7 +21,7 @@ from cluster_core.cypher.runtime.vectors.flat import (
     is_null,
     joined_nulls,
 )
-from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, weight
+from cluster_core.cypher.semantics.sizes import INNER_BYTES, ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum, Path
 
 __all__ = ["Lists", "Maps", "Paths", "count_of", "is_nested", "stable_order"]

@@ -20,7 +20,7 @@ from cluster_core.cypher.runtime.vectors.flat import (
     is_null,
     joined_nulls,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.temporal import (
     Date,

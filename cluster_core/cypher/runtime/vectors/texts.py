@@ -15,7 +15,7 @@ import numpy as np
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.vectors import arrow
 from cluster_core.cypher.runtime.vectors.flat import Scalar, Vector, joined_nulls
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum
 
 __all__ = ["TextBuffer", "Texts"]

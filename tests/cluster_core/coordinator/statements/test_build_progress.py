@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster_core.coordinator.statements.execution.build_progress import BuildProgress
+from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
 from cluster_core.cypher.store import Index
 
 

@@ -18,8 +18,8 @@ from msgspec.structs import asdict
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import write_sets
-from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.locking.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes import cid_assignment, write_buffer
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes

@@ -14,7 +14,9 @@ from cluster_core.columns.reads import traversal
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.derived import gathers
-from cluster_core.coordinator.statements.execution import fragment_server, history, scatter
+from cluster_core.coordinator.statements.execution import fragment_server
+from cluster_core.coordinator.statements.execution.isolation import history
+from cluster_core.coordinator.statements.execution.services import scatter
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher import engine

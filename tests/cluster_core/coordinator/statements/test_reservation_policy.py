@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.reservation_policy import (
+from cluster_core.coordinator.statements.execution.locking.reservation_policy import (
     CHANGES_MAX,
     RESERVATIONS_MAX,
     SCANNED_MAX,

@@ -13,7 +13,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import partition_of
-from cluster_core.coordinator.statements.execution import history
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.coordinator.statements.reads import read_tracker
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import Effects

@@ -9,7 +9,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import streaming
-from cluster_core.coordinator.statements.execution.history import History
+from cluster_core.coordinator.statements.execution.isolation.history import History
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import result as result_buffer

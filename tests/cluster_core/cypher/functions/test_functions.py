@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher import operators
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext, Signature
 from cluster_core.cypher.regex import matching
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
-from cluster_core.cypher.sizes import DEPTH_MAX, bounded
+from cluster_core.cypher.semantics import operators
+from cluster_core.cypher.semantics.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.spatial import Point

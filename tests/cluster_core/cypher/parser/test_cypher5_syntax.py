@@ -6,8 +6,8 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.normal_forms import is_normalized, normalized
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.semantics.normal_forms import is_normalized, normalized
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node

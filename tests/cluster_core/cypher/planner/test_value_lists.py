@@ -6,7 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import history
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node

@@ -15,7 +15,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution import retry
-from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.services.index_search import IndexSearch
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader

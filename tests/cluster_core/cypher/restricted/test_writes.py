@@ -12,8 +12,11 @@ import pytest
 from cluster_core.catalog.access import effective
 from cluster_core.common.security.read_policy import ElementPolicy
 from cluster_core.common.types import id_of
-from cluster_core.coordinator.statements.execution import precision, restricted_deletion
-from cluster_core.coordinator.statements.execution.restricted_deletion import RestrictedDeletion
+from cluster_core.coordinator.statements.execution.locking import precision
+from cluster_core.coordinator.statements.execution.services import restricted_deletion
+from cluster_core.coordinator.statements.execution.services.restricted_deletion import (
+    RestrictedDeletion,
+)
 from cluster_core.coordinator.statements.execution.statements import Statements
 from cluster_core.coordinator.statements.execution.store import base
 from cluster_core.coordinator.statements.execution.store.snapshot_store import SnapshotStore

@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.common.security.read_policy import ReadPolicy, ReadRule
 from cluster_core.coordinator.statements.execution import write_sets
-from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder
+from cluster_core.coordinator.statements.execution.locking.precision import PrecisionLockBuilder
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import restricted_reader
 from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffer

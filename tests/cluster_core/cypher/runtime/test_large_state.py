@@ -14,11 +14,11 @@ import pytest_asyncio
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.functions import aggregates
 from cluster_core.cypher.runtime import grouping, pipeline
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.operators import accumulators, aggregation, sorting
+from cluster_core.cypher.semantics.comparison import sort_key
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node

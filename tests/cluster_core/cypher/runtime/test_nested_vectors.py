@@ -17,7 +17,6 @@ import pytest_asyncio
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
 from cluster_core.cypher.runtime.expressions import evaluators, loops, vectorized
@@ -26,6 +25,7 @@ from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.operators import expand
 from cluster_core.cypher.runtime.operators import rows as row_operators
 from cluster_core.cypher.runtime.vectors import arrow, flat
+from cluster_core.cypher.semantics.comparison import sort_key
 from tests.cluster_core.cypher.town import resample, rows_of
 from tests.cluster_core.single_node import single_node
 

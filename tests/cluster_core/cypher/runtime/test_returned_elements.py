@@ -10,7 +10,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime import context, result
 from cluster_core.cypher.runtime.cached import store as cached_store
-from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.values import Node
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node

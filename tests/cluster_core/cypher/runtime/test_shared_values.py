@@ -13,7 +13,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.writes import change_index, write_buffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import NO_CACHE, rows_of, value_of
 from tests.cluster_core.single_node import single_node

@@ -10,13 +10,13 @@ from zoneinfo import _zoneinfo
 import numpy as np
 import pytest
 
-from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.expressions.kernels import (
     calendar,
     temporal_constructors,
     temporals,
 )
 from cluster_core.cypher.runtime.vectors import Maps, Objects, Scalar, arrow, temporals_of
+from cluster_core.cypher.semantics.comparison import sort_key
 from cluster_core.cypher.temporal import components
 from cluster_core.graph.model.temporal import (
     Date,

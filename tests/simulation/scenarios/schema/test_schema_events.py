@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.catalog.schema import index_backfill, index_progress, indexes
 from cluster_core.catalog.schema.index_progress import IndexProgress
-from cluster_core.coordinator.statements.execution import schema
+from cluster_core.coordinator.statements.execution.services import schema
 from cluster_core.errors import KotobaError
 from cluster_core.server import upkeep
 from tests.simulation.harness.world import play

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.statements.execution.history import History
+from cluster_core.coordinator.statements.execution.isolation.history import History
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.files.files import CsvChunk, CsvFiles

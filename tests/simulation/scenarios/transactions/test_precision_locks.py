@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import precision
+from cluster_core.coordinator.statements.execution.locking import precision
 from cluster_core.errors import Conflict
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import claim_builder
 from cluster_core.coordinator.statements.execution.isolation import statement_claims
+from cluster_core.coordinator.statements.execution.locking import claim_builder
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode

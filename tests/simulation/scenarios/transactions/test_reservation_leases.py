@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.reservation_lease import LEASE_S
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
 from cluster_core.graph.requests.operations import CreateNode
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import history
+from cluster_core.coordinator.statements.execution.isolation import history
 from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, BinaryIO, Final
 
-from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.procedures.apoc.cypher_literals import literal
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal.types import DateTime, Temporal
 from cluster_core.graph.model.values import Scalar, Value

@@ -12,13 +12,13 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
     run_streaming,
 )
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.errors import Conflict
 

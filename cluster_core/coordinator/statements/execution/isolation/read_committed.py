@@ -27,8 +27,8 @@ from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.coordinator.statements.execution.isolation.base import Isolation, TransactionScope
 from cluster_core.coordinator.statements.execution.isolation.statement_locks import StatementLocks
+from cluster_core.coordinator.statements.execution.locking.write_locks import ATTEMPTS_MAX
 from cluster_core.coordinator.statements.execution.retry import RetryLoop, conflict
-from cluster_core.coordinator.statements.execution.write_locks import ATTEMPTS_MAX
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
 from cluster_core.coordinator.statements.reads.read_tracker import (
     LISTED_MAX,

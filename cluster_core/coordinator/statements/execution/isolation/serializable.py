@@ -18,13 +18,16 @@ from typing import Final
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versioning.versions import CLAIMS
-from cluster_core.coordinator.statements.execution.history import History, ReplayDiffers
 from cluster_core.coordinator.statements.execution.isolation.base import Isolation, TransactionScope
+from cluster_core.coordinator.statements.execution.isolation.history import History, ReplayDiffers
+from cluster_core.coordinator.statements.execution.isolation.stale_locks import StaleLock
+from cluster_core.coordinator.statements.execution.locking.write_locks import (
+    ATTEMPTS_MAX,
+    WriteLocks,
+)
 from cluster_core.coordinator.statements.execution.retry import RetryLoop, conflict, run_once
-from cluster_core.coordinator.statements.execution.stale_locks import StaleLock
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import SuspendedStatement
-from cluster_core.coordinator.statements.execution.write_locks import ATTEMPTS_MAX, WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.errors import Conflict, KotobaError, NameTaken, Outdated, Overloaded, Terminated

@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.coordinator.statements.execution.claim_builder import (
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.locking.claim_builder import (
     LOCKED_MAX,
     ClaimBuilder,
     Extent,
     entity_keys,
 )
-from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.reservation_policy import CHANGES_MAX
+from cluster_core.coordinator.statements.execution.locking.reservation_policy import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new

@@ -18,18 +18,18 @@ from msgspec.structs import replace
 
 from cluster_core.common.types import Timestamp, group_of
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution.claim_builder import Extent
-from cluster_core.coordinator.statements.execution.commit_locks import (
-    ReadSets,
-    listing_locks,
-    unwritten_locks,
-)
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.isolation.statement_claims import (
     StatementClaimBuilder,
 )
+from cluster_core.coordinator.statements.execution.locking.claim_builder import Extent
+from cluster_core.coordinator.statements.execution.locking.commit_locks import (
+    ReadSets,
+    listing_locks,
+    unwritten_locks,
+)
+from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.statements import Statement
 from cluster_core.errors import KotobaError

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.deletion import Deletion
-from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
-from cluster_core.coordinator.statements.execution.schema import Schema
+from cluster_core.coordinator.statements.execution.services.deletion import Deletion
+from cluster_core.coordinator.statements.execution.services.graph_catalog import AttemptCatalog
+from cluster_core.coordinator.statements.execution.services.schema import Schema
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer

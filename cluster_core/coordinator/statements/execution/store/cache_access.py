@@ -13,7 +13,7 @@ from cluster_core.columns.reads.restricted import RestrictedView, is_hidden_late
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.scheduling.deadlines import left_ms
-from cluster_core.coordinator.statements.execution.scatter import FragmentClient
+from cluster_core.coordinator.statements.execution.services.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of

@@ -9,11 +9,11 @@ from typing import Any, cast
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.services.index_search import IndexSearch
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS
 from cluster_core.coordinator.statements.writes.elements import is_new
-from cluster_core.cypher.ids import integer_id
+from cluster_core.cypher.semantics.ids import integer_id
 from cluster_core.cypher.store import IndexQuery, Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.records import VERTEX

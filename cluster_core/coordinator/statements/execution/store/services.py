@@ -10,8 +10,8 @@ from cluster_core.common.reports.statement_statistics import StatementStatistics
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
-from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
+from cluster_core.coordinator.statements.execution.services.change_log import SnapshotChangeLog
+from cluster_core.coordinator.statements.execution.services.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
 from cluster_core.cypher.notifications import Notification, of_command, unreachable_servers
 from cluster_core.cypher.requirements import Requirements

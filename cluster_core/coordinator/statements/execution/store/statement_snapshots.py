@@ -11,7 +11,9 @@ from itertools import islice
 
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import Timestamp
-from cluster_core.coordinator.statements.execution.restricted_deletion import has_stored_links
+from cluster_core.coordinator.statements.execution.services.restricted_deletion import (
+    has_stored_links,
+)
 from cluster_core.coordinator.statements.execution.store.writes import StoreWrites
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.writes.elements import is_new

@@ -6,8 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import asdict
 
-from cluster_core.coordinator.statements.execution.deletion import Deletion
-from cluster_core.coordinator.statements.execution.restricted_deletion import RestrictedDeletion
+from cluster_core.coordinator.statements.execution.services.deletion import Deletion
+from cluster_core.coordinator.statements.execution.services.restricted_deletion import (
+    RestrictedDeletion,
+)
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads
 from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer
 from cluster_core.coordinator.statements.writes.constraint_check import check_constraints

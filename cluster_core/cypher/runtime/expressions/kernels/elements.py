@@ -13,7 +13,6 @@ import numpy as np
 from cluster_core.columns.primitives.arrays import Array, gather
 from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.columns.reads.key_lists import key_lists
-from cluster_core.cypher.ids import integer_id_of_words
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.limits import reserve
 from cluster_core.cypher.runtime.expressions.kernels.lists import lists_of
@@ -34,6 +33,7 @@ from cluster_core.cypher.runtime.vectors import (
     scattered,
     typed_values,
 )
+from cluster_core.cypher.semantics.ids import integer_id_of_words
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.records import record_entity
 

@@ -26,7 +26,7 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
     count_of,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 
 __all__ = [
     "ITEMS_PER_WORK",

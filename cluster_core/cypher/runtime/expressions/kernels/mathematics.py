@@ -12,11 +12,11 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.cypher.arithmetic import power
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table, either, operand_of
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector
+from cluster_core.cypher.semantics.arithmetic import power
 
 __all__ = ["TABLE"]
 

@@ -22,7 +22,7 @@ from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import parts_of
 from cluster_core.coordinator.statements.results import are_scalars, encode_rows
-from cluster_core.cypher.sizes import ITEM_BYTES, scalars_weight, weight
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, scalars_weight, weight
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import Conflict, RequestError, TooLarge

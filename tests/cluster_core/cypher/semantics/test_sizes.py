@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.cypher import sizes
-from cluster_core.cypher.arithmetic import add
 from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.semantics import sizes
+from cluster_core.cypher.semantics.arithmetic import add
 from cluster_core.errors import TooLarge
 from tests.cluster_core.single_node import single_node
 

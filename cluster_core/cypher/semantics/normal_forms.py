@@ -6,7 +6,7 @@ import unicodedata
 from typing import Final, Literal, TypeAlias, cast, get_args
 
 from cluster_core.cypher.errors import argument_error
-from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.errors import TooLarge
 
 __all__ = ["is_normalized", "normalized"]

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId, Partition, Timestamp, partition_of_group
-from cluster_core.coordinator.statements.execution.claim_builder import entity_keys
+from cluster_core.coordinator.statements.execution.locking.claim_builder import entity_keys
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication.locking.claims import group_of_key

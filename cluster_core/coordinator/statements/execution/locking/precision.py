@@ -27,7 +27,7 @@ from cluster_core.cypher.planner.element_filters import (
     WrittenRelationship,
 )
 from cluster_core.cypher.runtime.context import ExecutionContext
-from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.semantics.sizes import limiting_values
 from cluster_core.cypher.statements import Statement
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import KotobaError

@@ -19,7 +19,7 @@ from typing import Final
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.history import ITEMS_PER_TURN, History
+from cluster_core.coordinator.statements.execution.isolation.history import ITEMS_PER_TURN, History
 from cluster_core.coordinator.statements.execution.retry import run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.write_sets import commit_item

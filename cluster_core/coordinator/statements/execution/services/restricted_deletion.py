@@ -12,7 +12,7 @@ from typing import Final
 
 from cluster_core.common.types import EntityId
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.services.deletion import Deletion
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer, Subject

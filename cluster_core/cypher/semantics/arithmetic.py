@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
-from cluster_core.cypher.sizes import bounded, character_bytes, require_room
+from cluster_core.cypher.semantics.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.graph.model.non_finite import non_finite_name

@@ -12,7 +12,12 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import elements
-from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id, integer_id_of
+from cluster_core.cypher.semantics.ids import (
+    candidate_partitions,
+    entity_id_range,
+    integer_id,
+    integer_id_of,
+)
 from cluster_core.errors import Conflict
 from tests.fuzz.runs import serving
 

@@ -10,7 +10,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
 from cluster_core.cypher.parser.token_stream import TokenStream
 from cluster_core.cypher.parser.types import type_spec
-from cluster_core.cypher.type_specs import SIMPLE_NAMES, type_of
+from cluster_core.cypher.semantics.type_specs import SIMPLE_NAMES, type_of
 from cluster_core.errors import TooLarge
 
 

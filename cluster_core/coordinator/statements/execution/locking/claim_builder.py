@@ -19,7 +19,7 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.reservation_policy import CHANGES_MAX
+from cluster_core.coordinator.statements.execution.locking.reservation_policy import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads.read_tracker import LISTED_MAX, PREDICATES_MAX
 from cluster_core.coordinator.statements.writes.elements import is_new

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cluster_core.cypher.errors import SchemaError, SchemaFault, argument_error
-from cluster_core.cypher.index_options import check_options, search_schema
 from cluster_core.cypher.parser.clauses import CreateIndex
+from cluster_core.cypher.schema.index_options import check_options, search_schema
 from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.indexes.kinds import kind_named

@@ -8,7 +8,7 @@ import math
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.cypher.comparison import (
+from cluster_core.cypher.semantics.comparison import (
     equal,
     equivalence_key,
     greater,

@@ -1,12 +1,13 @@
 """Expression operators on values: logic, string predicates, property access and subscripts.
 
 Null means *unknown*, and usually gives null. Comparisons are in
-:mod:`cluster_core.cypher.comparison`.
+:mod:`cluster_core.cypher.semantics.comparison`.
 """
 
 from __future__ import annotations
 
-from cluster_core.cypher.arithmetic import (
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.semantics.arithmetic import (
     add,
     divide,
     integer,
@@ -17,8 +18,7 @@ from cluster_core.cypher.arithmetic import (
     power,
     subtract,
 )
-from cluster_core.cypher.coercion import coerced
-from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.temporal.components import component
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of, lacks_properties
 from cluster_core.graph.model.spatial import Point

@@ -13,7 +13,7 @@ from cluster_core.common.scheduling.deadlines import Ticker, left_ms, now
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution.build_progress import BuildProgress
+from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index
 from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated

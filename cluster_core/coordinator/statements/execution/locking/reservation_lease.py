@@ -24,7 +24,10 @@ from msgspec.structs import replace
 
 from cluster_core.common.scheduling.cancellation import Timers
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.coordinator.statements.execution.precision import PrecisionLockBuilder, details_of
+from cluster_core.coordinator.statements.execution.locking.precision import (
+    PrecisionLockBuilder,
+    details_of,
+)
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.statements import Statement
 from cluster_core.graph.evaluation.read_set import PredicateRead

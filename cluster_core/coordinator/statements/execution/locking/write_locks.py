@@ -41,16 +41,19 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
-from cluster_core.coordinator.statements.execution import reservation_policy as policy
-from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
-from cluster_core.coordinator.statements.execution.commit_locks import (
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.locking import reservation_policy as policy
+from cluster_core.coordinator.statements.execution.locking.claim_builder import ClaimBuilder, Extent
+from cluster_core.coordinator.statements.execution.locking.commit_locks import (
     ReadSets,
     listing_locks,
     unwritten_locks,
 )
-from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.reservation_lease import ReservationLease
-from cluster_core.coordinator.statements.execution.reservation_policy import Coverage, Duration
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import ReservationLease
+from cluster_core.coordinator.statements.execution.locking.reservation_policy import (
+    Coverage,
+    Duration,
+)
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new

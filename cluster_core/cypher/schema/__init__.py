@@ -1,0 +1,1 @@
+"""The meaning of schema commands: indexes, constraints and expiry policies."""

@@ -1,0 +1,1 @@
+"""The semantics of Cypher values: operators, comparison, conversion, types and sizes."""
