@@ -95,6 +95,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from cluster_core.txn.validation_round import ValidationRounds
 
 if TYPE_CHECKING:
+    from cluster_core.coordinator.derived.cache_upkeep import CacheUpkeep
     from cluster_core.coordinator.derived.search.indexes import SearchIndexes
     from cluster_core.coordinator.statements.execution.statements import Statements
 
@@ -460,6 +461,13 @@ class Database:
         )
 
     @cached_property
+    def _cache_upkeep(self) -> CacheUpkeep:
+        from cluster_core.coordinator.derived.cache_upkeep import CacheUpkeep
+
+        cache = self.statements.columns
+        return CacheUpkeep(cache, self._versions, self.router, self._history_epoch)
+
+    @cached_property
     def searches(self) -> SearchIndexes:
         """The vector and full-text indexes, which are imported on first use too."""
         from cluster_core.coordinator.derived.search.feed import VersionFeed
@@ -531,7 +539,7 @@ class Database:
         if "search" in duties:
             work["search indexes"] = lambda: self.searches.run()  # noqa: PLW0108 (a lazy import)
         if "column cache" in duties and self.config.storage.column_cache_bytes_max:
-            work["column cache"] = self.statements.columns.run
+            work["column cache"] = self._cache_upkeep.run
         if "edge repair" in duties and self._server.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
         if "expiry" in duties:

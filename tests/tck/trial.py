@@ -92,7 +92,7 @@ class Trial:
             await transaction.run(statement, self._parameters)
         transaction.rollback()
         if cache._current is not None:
-            await cache._save(cache._current)
+            await cache.save(cache._current)
             cache._replace(None)
 
     async def _contents(self) -> Contents:

@@ -1,4 +1,4 @@
-"""Column cache lifecycle: decides when generations serve, advance, are built and are dropped.
+"""Column cache lifecycle: serves, advances, builds and drops generations.
 
 The cache holds the whole graph, including partitions that this server does not replicate. If that
 exceeds its budget, it keeps only their topology (``sharding.py``). It is filled by pulling
@@ -70,17 +70,10 @@ PAUSE_SHARE: Final = 0.2
 """A statement waits for the end of a pause that takes at most this share of its patience."""
 REFUSED_PAUSE_S: Final = 86_400.0
 """The pause after a build that found too many rows."""
-SAVE_S: Final = 60.0
-"""The cache is advanced and saved this often, so that its watermark stays in the change log."""
 SAVE_DERIVED_S: Final = 5.0
 """It is saved this often while its file grows."""
-RARE_LOOK_S: Final = 5.0
-IDLE_S: Final = 60.0
-"""A cache that has not been read for this long is idle."""
 RECENT_S: Final = 10.0
 """A cache that was read so recently is advanced in the background once it is far behind."""
-FAR_BEHIND_S: Final = 0.02
-BURST_LOOK_S: Final = 0.25
 SHORT_ADVANCE_S: Final = 0.005
 """An advance that is expected to take longer is long work, and so is waiting for it."""
 DISK_RESERVES: Final = 2
@@ -88,8 +81,6 @@ DISK_RESERVES: Final = 2
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
 WANTED_FLOOR: Final = 0.4
-RESHARD_S: Final = 5.0
-"""A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
 """A peer's gather waits this long for the cache, and is then answered from the store."""
 _BUILT: Final = "built the column cache of database %s in %.2f s"
@@ -138,22 +129,22 @@ class ColumnCache:
         """The quarantine changes that had happened before the saved generation was built."""
         self._metrics = metrics
         reserved = DISK_RESERVES * disk_reserve_bytes
-        self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up, pool)
-        self._advancer = Advancer(source, self._budget)
+        self.budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up, pool)
+        self._advancer = Advancer(source, self.budget)
         self._builds = Builds(
             source,
             self._advancer,
             files,
-            self._budget,
+            self.budget,
             sharding,
             metrics,
             partitions=router.partitions,
             database=database,
             new_cursor=lambda: ChangeCursor(router, self._epoch),
-            now=self._now,
+            now=self.read_point,
             rest=self._rest,
         )
-        self._read_at = 0.0
+        self.read_at = 0.0
         self._current: Current | None = None
         self._building: asyncio.Task[None] | None = None
         self._build_waiters = 0
@@ -163,19 +154,17 @@ class ColumnCache:
         """
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
-        self._built_s = 0.0
+        self.built_s = 0.0
         """The duration of that one."""
-        self._is_outdated = False
+        self.is_outdated = False
         """True from the loss of a generation that fell too far behind until the next build."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
         self._deriving: asyncio.Task[None] | None = None
-        self._saved_at = 0.0
-        self._refreshed_at = 0.0
+        self.saved_at = 0.0
+        self.refreshed_at = 0.0
         self._is_closed = False
-        self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
-        """The partitions that the cache should hold, and since when."""
 
     @property
     def metrics(self) -> ColumnCacheMetrics:
@@ -183,7 +172,7 @@ class ColumnCache:
 
     @property
     def is_enabled(self) -> bool:
-        return self._budget.bytes_max > 0
+        return self.budget.bytes_max > 0
 
     @property
     def latest(self) -> Generation | None:
@@ -193,9 +182,7 @@ class ColumnCache:
     @property
     def is_in_use(self) -> bool:
         """True while it holds, builds or has to replace a generation, and so needs upkeep."""
-        return self._is_outdated or bool(
-            self._current or self._building or self._budget.cached_bytes
-        )
+        return self.is_outdated or bool(self._current or self._building or self.budget.cached_bytes)
 
     @property
     def build_status(self) -> str | None:
@@ -225,15 +212,15 @@ class ColumnCache:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         await self._files.abandon_draft()
-        if (current := self._valid()) is not None:
-            await self._save(current)
-        await self._sweep()
+        if (current := self.valid()) is not None:
+            await self.save(current)
+        await self.sweep()
         await self._files.folder.close()
-        self._budget.others.clear()
+        self.budget.others.clear()
         self._count(self.latest, -1)
-        self._budget.build_bytes, self._budget.current, self._current = 0, None, None
-        self._budget.trim()
-        self._budget.pool.remove(self._budget)
+        self.budget.build_bytes, self.budget.current, self._current = 0, None, None
+        self.budget.trim()
+        self.budget.pool.remove(self.budget)
 
     async def at(
         self, point: ReadPoint, patience_s: float, limit_s: float = 0.0
@@ -250,7 +237,7 @@ class ColumnCache:
 
     def _in_use(self, generation: Generation | None) -> Generation | None:
         """Start the background work that a read makes worthwhile."""
-        self._budget.trim()
+        self.budget.trim()
         if generation is not None and generation.wanted:
             self._start_deriving(generation)
         if (current := self._current) is not None and current.is_full:
@@ -269,7 +256,7 @@ class ColumnCache:
 
     def peek(self, point: ReadPoint) -> Generation | None:
         """Return the generation as it is. It serves ``point`` only where :meth:`is_complete`."""
-        current = None if point.skip_intents else self._valid()
+        current = None if point.skip_intents else self.valid()
         if current is None or not self._has_history(current.generation, point):
             return None
         self._note_read()
@@ -278,8 +265,8 @@ class ColumnCache:
         return current.generation
 
     def _note_read(self) -> None:
-        self._read_at = asyncio.get_running_loop().time()
-        self._budget.pool.touch(self._budget)
+        self.read_at = asyncio.get_running_loop().time()
+        self.budget.pool.touch(self.budget)
 
     def is_complete(self, partition: Partition, point: ReadPoint) -> bool:
         """Apply rule 1 to one partition, in the turn of a :meth:`peek` that has succeeded."""
@@ -305,11 +292,11 @@ class ColumnCache:
         if (generation := self.latest) is not None and not generation.readers:
             self._paused_until = asyncio.get_running_loop().time() + RETRY_S
             self._replace(None)
-        if self._budget.size_bytes > size_bytes and self._budget.build_bytes:
+        if self.budget.size_bytes > size_bytes and self.budget.build_bytes:
             assert self._building is not None
             self._building.cancel()
-            self._budget.build_bytes = 0
-            self._budget.trim()
+            self.budget.build_bytes = 0
+            self.budget.trim()
 
     async def _reach(
         self, point: ReadPoint, patience_s: float, limit_s: float = 0.0
@@ -318,7 +305,7 @@ class ColumnCache:
         deadline, limit, has_built = loop.time() + patience_s, loop.time() + limit_s, False
         has_waited = False
         while not self._is_closed:
-            current = self._valid()
+            current = self.valid()
             if current is None:
                 if has_built or not await self._wait_for_build(point, deadline):
                     return None
@@ -382,7 +369,7 @@ class ColumnCache:
             if advancing.done():
                 return deadline
 
-    def _valid(self) -> Current | None:
+    def valid(self) -> Current | None:
         """Return the current generation, unless it is damaged or rule 3 drops it."""
         if (current := self._current) is None:
             return None
@@ -401,15 +388,15 @@ class ColumnCache:
 
     def _replace(self, current: Current | None) -> None:
         if self._current is not None:
-            self._budget.others.add(self._current.generation)
+            self.budget.others.add(self._current.generation)
         if self._deriving is not None:
             self._deriving.cancel()
             self._deriving = None
         self._count(self.latest, -1)
         self._current = current
         self._count(self.latest, 1)
-        self._budget.current = self.latest
-        self._budget.trim()
+        self.budget.current = self.latest
+        self.budget.trim()
 
     def _count(self, generation: Generation | None, sign: int) -> None:
         """Add a generation to the gauges, which all databases share, or subtract it."""
@@ -441,7 +428,7 @@ class ColumnCache:
         except BaseException as error:
             is_stale = isinstance(error, Superseded | HistoryCollected)
             if self._current is current and is_stale:
-                self._is_outdated = True
+                self.is_outdated = True
                 self._discard()
             elif self._current is current and current.generation.is_torn:
                 self._replace(None)
@@ -452,119 +439,41 @@ class ColumnCache:
             self._advancing = None
         return True
 
-    # Upkeep.
+    # For the upkeep (``cache_upkeep.py``).
 
-    async def run(self) -> None:
-        """Build, advance and save the cache in the background, until cancelled.
+    @property
+    def is_building(self) -> bool:
+        return self._building is not None
 
-        The cache of a large graph is built ahead of its first read. This happens at the start and
-        in each new epoch, such as after a bulk load or a restore. Unless the database stays warm,
-        it looks less often, and closes the cache of a small graph that is not read.
-        """
-        while True:
-            epoch = self._epoch()
-            if is_large := self._source.has_large_graph():
-                await self._build_when_readable()
-            while self._epoch() == epoch:
-                look_s = RETRY_S if self._router.stays_warm else RARE_LOOK_S
-                await asyncio.sleep(BURST_LOOK_S if self.backlog.is_in_burst else look_s)
-                await self._keep_up()
-                await self._recover_from_writes()
-                if not (self._router.stays_warm or is_large) and self._is_idle():
-                    is_large = self._source.has_large_graph()  # it may have grown
-                    if not is_large:
-                        await self._close_generation()
+    @property
+    def is_paused(self) -> bool:
+        """True during the pause after a failed build."""
+        return asyncio.get_running_loop().time() < self._paused_until
 
-    def _is_idle(self) -> bool:
-        return asyncio.get_running_loop().time() > self._read_at + IDLE_S and not self._building
+    def release(self, current: Current) -> None:
+        """Free a generation, unless it has been replaced. Its saved files stay."""
+        if self._current is current:
+            self._replace(None)
 
-    async def _close_generation(self) -> None:
-        """Free the memory and the open file. The next read opens the saved generation."""
-        self._is_outdated = False
-        if (current := self._valid()) is not None:
-            await self._save(current)
-            if self._current is current and self._is_idle():
-                self._replace(None)
-
-    async def _build_when_readable(self) -> None:
-        while self._valid() is None:
-            await self._sweep()
-            with suppress(KotobaError):
-                await self._build_if_missing()
-            await asyncio.sleep(RETRY_S / 4)
-
-    async def _build_if_missing(self) -> None:
-        if asyncio.get_running_loop().time() >= self._paused_until:
-            point = await self._now()
-            if self._valid() is None and (building := self.build(point)):
-                await asyncio.wait([building])
-
-    async def _now(self) -> ReadPoint:
+    async def read_point(self) -> ReadPoint:
         snapshot, _ = await self._queries.lasting(Freshness(), None, within(RETRY_S))
         return snapshot.point
 
-    async def _keep_up(self) -> None:
-        self._budget.expire_shortage()
-        self._budget.trim()
-        await self._sweep()
-        if (current := self._valid()) is None:
-            return
-        now = asyncio.get_running_loop().time()
-        if is_due := now >= self._refreshed_at + SAVE_S:
-            self._refreshed_at = now
-            await self._catch_up(current)
-            if await current.generation.file.is_removed() and self._valid() is current:
-                log.warning("the file of the column cache was deleted; it is written again")
-                self.build(current.point)
-        elif self.backlog.has_hub_deletion or (
-            now < self._read_at + RECENT_S and self.backlog.committed_s() > FAR_BEHIND_S
-        ):
-            await self._catch_up(current)
+    async def catch_up(self, current: Current) -> None:
         with suppress(KotobaError):
-            if self._is_resharding_due(current.generation, now):
-                self.build(await self._now())
-        has_grown = current.generation.file.end != current.saved_end
-        if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
-            await self._save(current)
-
-    async def _recover_from_writes(self) -> None:
-        """Catch up or rebuild once heavy writing is over, so that the next reader need not.
-
-        The writes pay for a build: it must not take much longer than reading them would.
-        """
-        was_in_burst = self.backlog.is_in_burst
-        self.backlog.observe(asyncio.get_running_loop().time())
-        if self.backlog.is_in_burst or not (was_in_burst or self._is_outdated):
-            return
-        if (current := self._valid()) is not None:
-            await self._catch_up(current)
-        is_paid = self.backlog.committed_s() > max(SMALL_BUILD_S, self._built_s / 4)
-        if not self._current and is_paid and (self._is_outdated or self._source.has_large_graph()):
-            with suppress(KotobaError):
-                await self._build_if_missing()
-
-    async def _catch_up(self, current: Current) -> None:
-        with suppress(KotobaError):
-            point = await self._now()
+            point = await self.read_point()
             is_behind = point.timestamp > current.generation.watermark
-            if is_behind and self._valid() is current and self._advancing is None:
+            if is_behind and self.valid() is current and self._advancing is None:
                 await asyncio.wait([self._start_advancing(current, point)])
 
-    def _is_resharding_due(self, generation: Generation, now: float) -> bool:
-        """Replicas move one at a time, so wait until the wanted partitions stop changing."""
-        if (held := self.sharding.held()) != self._wanted[0]:
-            self._wanted = held, now
-        is_free = self._building is None and now >= self._paused_until
-        return is_free and held != generation.held and now >= self._wanted[1] + RESHARD_S
-
-    async def _sweep(self) -> None:
+    async def sweep(self) -> None:
         """Delete the files if rule 3 demands it, or if the store needs the disk space."""
-        self._valid()
+        self.valid()
         self._note_divergence()
-        if await self._files.is_disk_short(self._budget):
+        if await self._files.is_disk_short(self.budget):
             if self._current is not None:
                 log.warning("the disk is nearly full; the files of the column cache are deleted")
-                self._budget.report_shortage(of_disk=True)
+                self.budget.report_shortage(of_disk=True)
             self._discard()
         await self._files.sweep()
 
@@ -573,15 +482,15 @@ class ColumnCache:
             self._files_quarantines = changes
             self._files.condemn()
 
-    async def _save(self, current: Current) -> None:
+    async def save(self, current: Current) -> None:
         turns = {partition: state.turn for partition, state in current.cursor.states.items()}
-        generation, self._saved_at = current.generation, asyncio.get_running_loop().time()
+        generation, self.saved_at = current.generation, asyncio.get_running_loop().time()
         await self._files.save(
             generation,
             current.owner,
             turns,
             current.point.applied,
-            lambda: self._valid() is current,
+            lambda: self.valid() is current,
         )
         current.saved_end = generation.file.end
 
@@ -597,7 +506,7 @@ class ColumnCache:
         is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
         if self._building is None and is_allowed:
             self._builds.began = self._builds.ends = now
-            self._is_outdated = False
+            self.is_outdated = False
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
@@ -608,7 +517,7 @@ class ColumnCache:
         awaited build gets a reader's share of the time.
         """
         epoch = self._epoch()
-        if self._attempted_epoch == epoch or self._valid() is not None or not self.is_enabled:
+        if self._attempted_epoch == epoch or self.valid() is not None or not self.is_enabled:
             return None
         if not self._source.has_large_graph():
             self._attempted_epoch = epoch  # that test reads thousands of keys
@@ -617,14 +526,14 @@ class ColumnCache:
             self._note_read()
         if self._building is None:
             with suppress(KotobaError):
-                point = await self._now()
-                if self._valid() is None:
+                point = await self.read_point()
+                if self.valid() is None:
                     self.build(point)
         return self._builds.progress
 
     async def _rest(self, worked_s: float) -> None:
         """A build gets more time once statements ask for the cache, and all while one waits."""
-        is_wanted = self._read_at + RECENT_S > self._builds.began
+        is_wanted = self.read_at + RECENT_S > self._builds.began
         floor = 1.0 if self._build_waiters else WANTED_FLOOR if is_wanted else SHARE / 2
         await self._router.host.pacer.rest("cache_builds", worked_s, floor=floor)
 
@@ -632,7 +541,7 @@ class ColumnCache:
         loop, current, retry_s = asyncio.get_running_loop(), None, RETRY_S
         epoch: int | None = self._epoch()
         try:
-            await self._sweep()
+            await self.sweep()
             applied = self.backlog.applied()
             if self._current is None:
                 self._note_divergence()  # the cursor of a reopened generation sees only later ones
@@ -640,22 +549,22 @@ class ColumnCache:
                 current = await self._builds.next(point, lambda: self._current)
             self.backlog.cached = applied
             self._files.adopt_draft()
-            self._budget.build_bytes = 0
+            self.budget.build_bytes = 0
             self._replace(current)
             self._builds.note_adopted(current.generation)
             self._metrics.builds += 1
-            self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
-            self._built_s, self._is_outdated = loop.time() - self._builds.began, False
-            level = logging.INFO if self._built_s >= REPORT_S else logging.DEBUG
-            log.log(level, _BUILT, self._database, self._built_s)
+            self.refreshed_at, self.saved_at = loop.time(), -SAVE_DERIVED_S
+            self.built_s, self.is_outdated = loop.time() - self._builds.began, False
+            level = logging.INFO if self.built_s >= REPORT_S else logging.DEBUG
+            log.log(level, _BUILT, self._database, self.built_s)
             self._start_deriving(current.generation)
         except DiskFull as error:
             if not self._metrics.is_too_large:
                 log.warning("%s; free disk space, or Cypher has to read the store", error)
-            self._budget.report_shortage(of_disk=True)
+            self.budget.report_shortage(of_disk=True)
         except TooManyRows as error:
             log.warning("%s, so statements read the store", error.detail)
-            self._budget.report_shortage()
+            self.budget.report_shortage()
             retry_s = REFUSED_PAUSE_S
         except KotobaError as error:
             level = logging.INFO if loop.time() >= self._builds.began + REPORT_S else logging.DEBUG
@@ -670,8 +579,8 @@ class ColumnCache:
             self._builds.note_ended()
             self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
             pause_s = 0 if current else retry_s + min(FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
-            self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
-            self._budget.trim()
+            self._paused_until, self.budget.build_bytes = loop.time() + pause_s, 0
+            self.budget.trim()
             try:
                 await self._files.abandon_draft()
             finally:
@@ -695,7 +604,7 @@ class ColumnCache:
                         await view.index(wanted.table, wanted.labels, wanted.key, generation.held)
                     else:
                         await view.decode_kind(wanted.table, wanted.kind, wanted.key)
-        self._budget.trim()
+        self.budget.trim()
 
     async def _gather_kind(self, wanted: WantedGather) -> None:
         assert self._current is not None

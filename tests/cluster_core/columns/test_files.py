@@ -30,7 +30,7 @@ from cluster_core.columns.tables.table import Table
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.resources.memory import MemoryBudget
-from cluster_core.coordinator.derived import cache_builds, column_cache
+from cluster_core.coordinator.derived import cache_builds, cache_upkeep
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.expressions import cached_texts
 from tests.app.peers.nodes import until
@@ -81,7 +81,7 @@ def _eager():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cache_access, "CACHED_COST_MIN", 0)
         patch.setattr(cache_access, "PATIENCE_S_MIN", 60)
-        patch.setattr(column_cache, "SAVE_S", 3_600)
+        patch.setattr(cache_upkeep, "SAVE_S", 3_600)
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
         patch.setattr(external_sort, "RUN_BYTES", 20_000)
@@ -161,7 +161,7 @@ async def test_a_dictionary_that_exceeds_a_lowered_budget_is_not_loaded(
     prepared, path, monkeypatch
 ):
     def strings_in(node):
-        column = node.node.default.statements.columns._budget.current.saved.columns[True, "text"]
+        column = node.node.default.statements.columns.budget.current.saved.columns[True, "text"]
         return sum(extent.size for extent in column.strings)
 
     monkeypatch.setattr(properties, "OVERSHOOT_BYTES", 0)
@@ -261,7 +261,7 @@ async def test_a_tail_that_is_saved_row_by_row_has_few_runs(path):
         for number in range(40):
             await rows_of(node, "CREATE (:B {n: $n})", n=number)
             expected = await rows_of(node, total)
-            await cache._save(cache._current)
+            await cache.save(cache._current)
         assert len(cache.latest.saved.base.vertices.tail) <= 5
     async with started(path, TINY) as node:
         assert await rows_of(node, total) == expected
@@ -275,7 +275,7 @@ async def test_a_name_that_is_not_unicode_does_not_prevent_a_save(path):
 
 
 async def test_files_that_are_deleted_under_a_server_are_written_again(prepared, path, monkeypatch):
-    monkeypatch.setattr(column_cache, "SAVE_S", 0)
+    monkeypatch.setattr(cache_upkeep, "SAVE_S", 0)
     async with started(path, TINY) as node:
         assert await answers(node) == prepared[1]
         async with (

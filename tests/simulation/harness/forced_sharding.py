@@ -10,7 +10,7 @@ import pytest
 
 from cluster_core.columns import generation
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
-from cluster_core.coordinator.derived import column_cache, gathers, sharding
+from cluster_core.coordinator.derived import cache_upkeep, gathers, sharding
 from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.prepared import engine_choice
@@ -36,7 +36,7 @@ def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         set_sharded(patch)
         patch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)
-        patch.setattr(column_cache, "RESHARD_S", 0.5)
+        patch.setattr(cache_upkeep, "RESHARD_S", 0.5)
         patch.setattr(local_index, "REPLACE_AFTER_S", 0.5)
         patch.setattr(generation, "GATHER_ROUND_ROWS", 1)
         patch.setattr(gathers, "CACHED_EDGES_MIN", 2)

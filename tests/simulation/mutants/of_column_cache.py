@@ -22,6 +22,7 @@ from cluster_core.columns.tables.properties import PropertyColumn
 from cluster_core.columns.tables.table import Table
 from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.cache_advance import Advancer
+from cluster_core.coordinator.derived.cache_upkeep import CacheUpkeep
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
@@ -170,7 +171,7 @@ def reads_collected_changes(patch: pytest.MonkeyPatch) -> None:
 
 def outlives_a_mode(patch: pytest.MonkeyPatch) -> None:
     """A generation is kept when the mode changes."""
-    patch.setattr(ColumnCache, "_valid", lambda self: self._current)
+    patch.setattr(ColumnCache, "valid", lambda self: self._current)
     patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
 
 
@@ -269,13 +270,13 @@ def saves_no_tail(patch: pytest.MonkeyPatch) -> None:
 
 def lets_the_watermark_age(patch: pytest.MonkeyPatch) -> None:
     """A cache that no statement reads is not advanced."""
-    keep_up = ColumnCache._keep_up
+    keep_up = CacheUpkeep._keep_up
 
-    async def idle(self: ColumnCache) -> None:
-        self._refreshed_at = math.inf
+    async def idle(self: CacheUpkeep) -> None:
+        self._cache.refreshed_at = math.inf
         await keep_up(self)
 
-    patch.setattr(ColumnCache, "_keep_up", idle)
+    patch.setattr(CacheUpkeep, "_keep_up", idle)
 
 
 def saves_codes_without_their_strings(patch: pytest.MonkeyPatch) -> None:

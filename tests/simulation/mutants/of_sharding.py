@@ -125,7 +125,7 @@ def runs_pieces_at_the_present(patch: pytest.MonkeyPatch) -> None:
     run = fragment_server._run
 
     async def present(context: Any, call: Any) -> Any:
-        point = await context.columns._now()
+        point = await context.columns.read_point()
         return await run(context, replace(call, point=point))
 
     patch.setattr(fragment_server, "_run", present)
@@ -152,7 +152,7 @@ def gathers_the_present(patch: pytest.MonkeyPatch) -> None:
     serve = GatherServer.serve
 
     async def present(self: GatherServer, request: Any) -> Any:
-        point = await self._generation_at.__self__._now()
+        point = await self._generation_at.__self__.read_point()
         return await serve(self, replace(request, point=point))
 
     patch.setattr(GatherServer, "serve", present)

@@ -16,7 +16,7 @@ from cluster_core.columns.files.data_file import DataFile
 from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
-from cluster_core.coordinator.derived import cache_builds, column_cache
+from cluster_core.coordinator.derived import cache_builds, cache_upkeep
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules import divergence, restoring
@@ -111,7 +111,7 @@ async def compare_saved_strings(world: World) -> None:
     assert _cache(node).latest.saved.columns[True, "s"].texts, "no string is outside the dictionary"
     await cached(node, f"MATCH (a:A) WHERE a.s IN {texts} RETURN count(*)")
     _cache(node).latest.shrink(0)
-    _cache(node)._budget.bytes_max = 1 << 20
+    _cache(node).budget.bytes_max = 1 << 20
     await _run(node, "UNWIND $texts AS s CREATE (:A {s: s})", texts=texts)
     found = await cached(node, f"MATCH (a:A) WHERE a.s IN {texts} RETURN a.s")
     assert found == sorted(texts * 2), "a string has two codes, or a code two strings"
@@ -156,7 +156,7 @@ async def read_damaged_files(world: World) -> None:
 async def fill_the_disk(world: World) -> None:
     """The disk first has no room for more files, and then needs the room of those that it has."""
     node = await _filled(world)
-    folder, reserve = node.column_folder, _cache(node)._budget.disk_reserve_bytes
+    folder, reserve = node.column_folder, _cache(node).budget.disk_reserve_bytes
     await asyncio.sleep(_SAVED_S)
     folder.capacity_bytes -= folder.free_bytes() - reserve
     assert await cached(node, _ENDS) == [0] * _COUNT
@@ -223,7 +223,7 @@ async def reopen_after_a_divergence(world: World) -> None:
     node = divergence.followers(world)[0]
     divergence.damage(node, divergence.a_changed_byte)
     assert await cached(node) == [1], "the damage has no effect"
-    await node.ask(lambda _: _cache(node)._save(_cache(node)._current))
+    await node.ask(lambda _: _cache(node).save(_cache(node)._current))
     await world.until(lambda: bool(divergence.distrusted(world)), 30, "a verdict", every=0.005)
     await world.until(lambda: not divergence.distrusted(world), 30, "repair")
     await asyncio.sleep(_SAVED_S)
@@ -271,5 +271,5 @@ SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
 def play_with_files(schedule: Schedule, seed: int, *, nodes: int = 1) -> None:
     """Run a schedule with a cache that is saved every second."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(column_cache, "SAVE_S", 1.0)
+        patch.setattr(cache_upkeep, "SAVE_S", 1.0)
         play_cached(schedule, seed, nodes=nodes, config=SCHEDULES[schedule])

@@ -15,7 +15,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.columns import generation
 from cluster_core.columns.lifecycle import builder
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_upkeep
 from cluster_core.coordinator.derived.gathers import GatherServer
 from cluster_core.coordinator.statements.execution import fragment_server
 from cluster_core.coordinator.statements.execution.isolation import history
@@ -120,7 +120,7 @@ async def move_a_replica(world: World) -> None:
     first, second = router.nodes_of(group := group_of(partition))
     (target,) = (it for it in world.nodes if it.name not in (first, second))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(column_cache, "RESHARD_S", 60)
+        patch.setattr(cache_upkeep, "RESHARD_S", 60)
         await move(node, named(world, first), target, group=group)
         await world.until(lambda: target.name in router.nodes_of(group), 10, "the move is known")
         holders = sharding.holders

@@ -163,13 +163,13 @@ async def test_a_subgraph_counts_toward_the_budget_and_is_evicted(node, projecte
     await rows_of(node, "CALL algo.scc() YIELD componentId")
     assert cache.latest.fixed_bytes < without_layout < cache.latest.size_bytes
 
-    cache._budget.bytes_max = without_layout
+    cache.budget.bytes_max = without_layout
     for _ in range(2):
         await rows_of(node, "CALL algo.scc() YIELD componentId")
         assert cache.latest.size_bytes == without_layout
     assert len(projected) == 2
 
-    cache._budget.bytes_max = 1
+    cache.budget.bytes_max = 1
     await rows_of(node, "CALL algo.scc() YIELD componentId")
     gc.collect()
     assert [it() for it in projected] == [None] * 3

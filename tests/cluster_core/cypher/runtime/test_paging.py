@@ -9,7 +9,7 @@ from itertools import cycle
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig, StorageConfig
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_upkeep
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
 from cluster_core.cypher.notifications import UNSTABLE_PAGE
@@ -151,7 +151,7 @@ def test_pages_agree_after_eviction_and_reopening(database, cache_bytes, mode, m
         for start in 0, 8:
             await rows(first, ADD, first=start)
             await check()
-        await asyncio.sleep(2 * column_cache.RARE_LOOK_S + 2)
+        await asyncio.sleep(2 * cache_upkeep.RARE_LOOK_S + 2)
         await first.crash()
         await settle(world)
         await rows(first, ADD, first=16)
@@ -162,7 +162,7 @@ def test_pages_agree_after_eviction_and_reopening(database, cache_bytes, mode, m
         await check()
         assert cache_bytes > 1 or first.cluster.node.column_metrics.read_bytes > before
 
-    monkeypatch.setattr(column_cache, "SAVE_S", 1.0)
+    monkeypatch.setattr(cache_upkeep, "SAVE_S", 1.0)
     config = replace(CONFIG, storage=StorageConfig(column_cache_bytes_max=cache_bytes))
     with mode(), eager_cache(patience_s=30):
         play(0, scenario, nodes=3, config=config)

@@ -11,7 +11,7 @@ import pytest
 from cluster_core.common.ports import DATA
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_upkeep
 from cluster_core.coordinator.derived.search import memory
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.execution.store import cache_access
@@ -247,7 +247,7 @@ def test_an_idle_column_cache_gives_way_to_a_busy_one_and_is_closed_later(
         for info in infos:
             await rows(node, info.name, TEXTS, count=500)
             caches.append(node.founded.databases.opened[info.id].statements.columns)
-        shop, blog = (cache._budget for cache in caches)
+        shop, blog = (cache.budget for cache in caches)
         await rows(node, "shop", SUM)
         await asyncio.sleep(1)
         size = shop.cached_bytes
@@ -256,7 +256,7 @@ def test_an_idle_column_cache_gives_way_to_a_busy_one_and_is_closed_later(
         await asyncio.sleep(1)
         assert blog.cached_bytes > size * 3 // 4 > shop.cached_bytes
         assert node.founded.column_metrics.size_bytes <= blog.bytes_max
-        await asyncio.sleep(column_cache.IDLE_S + 15)
+        await asyncio.sleep(cache_upkeep.IDLE_S + 15)
         assert not any(cache.is_in_use for cache in caches)
         assert "column cache" not in node.founded.databases.opened[infos[1].id]._tasks
         assert await rows(node, "blog", SUM) == [[125_250, True]]

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from cluster_core.catalog.schema import index_backfill
-from cluster_core.coordinator.derived import backlog, column_cache, version_source
+from cluster_core.coordinator.derived import backlog, cache_upkeep, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.replication import router
 from tests.simulation.harness.eager_cache import eager_cache
@@ -99,7 +99,7 @@ def test_a_graph_that_a_burst_of_writes_made_large_is_cached_unasked(name, monke
 @both_databases
 def test_a_database_stays_warm_only_while_it_has_its_share_of_the_partitions(name, monkeypatch):
     monkeypatch.setattr(router, "WARM_DATABASES_MAX", 3)
-    monkeypatch.setattr(column_cache, "IDLE_S", 1)
+    monkeypatch.setattr(cache_upkeep, "IDLE_S", 1)
 
     async def scenario(world):
         _, database, rows = await opened(world, name)

@@ -72,7 +72,7 @@ def test_a_cache_that_a_burst_outran_is_rebuilt_unasked_unless_that_costs_far_mo
 ):
     async def scenario(world):
         node = await warm(world)
-        node.cluster.node.default.statements.columns._built_s = last_build_s
+        node.cluster.node.default.statements.columns.built_s = last_build_s
         await asyncio.sleep(column_cache.RECENT_S)
         await stored_or_cached(node, "UNWIND range(1, 300) AS n CREATE (:Post)")
         await asyncio.sleep(4)

@@ -307,10 +307,10 @@ def test_replaced_generations_count_while_statements_read_them():
         await view.hold_vertices()
         columns._discard()
         await cached(node)
-        columns._budget.trim()
+        columns.budget.trim()
         assert metrics_of(node).size_bytes > columns.latest.size_bytes
         view.close()
-        columns._budget.trim()
+        columns.budget.trim()
         assert metrics_of(node).size_bytes == columns.latest.size_bytes
 
     play_cached(scenario, 0, nodes=1)

@@ -50,7 +50,7 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
             consistency = "strong" if client == "strong read" else "read_your_writes"
             await cluster.execute_cypher("MATCH (n:Other) RETURN n", consistency=consistency)
         else:
-            await cluster.node.default.statements.columns._now()
+            await cluster.node.default.statements.columns.read_point()
 
     async def scenario(world):
         await settle(world)

@@ -13,7 +13,7 @@ from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.derived import column_cache, gathers
+from cluster_core.coordinator.derived import cache_upkeep, column_cache, gathers
 from cluster_core.coordinator.derived.gathers import GatherServer
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
@@ -274,7 +274,7 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
 
         await run(node, "MATCH (x) WHERE x.n > 1 DETACH DELETE x")
         assert await run(node, "MATCH (b:B) RETURN sum(b.n)") == [[1]]
-        await asyncio.sleep(2 * column_cache.RESHARD_S)  # simulated time
+        await asyncio.sleep(2 * cache_upkeep.RESHARD_S)  # simulated time
         assert await run(node, "MATCH (b:B) RETURN sum(b.n)") == [[1]]
         assert (cache_of(node).latest.held, metrics_of(node).sharded) == (None, 0)
         assert "is whole again: it has the properties of 6 of 6 partitions" in caplog.text
@@ -283,13 +283,13 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
 
 
 def test_a_shortage_ends_when_a_generation_for_other_partitions_takes_over(monkeypatch):
-    monkeypatch.setattr(column_cache, "RESHARD_S", 0)
+    monkeypatch.setattr(cache_upkeep, "RESHARD_S", 0)
 
     async def scenario(world):
         await populate(world, 3)
         cache, metrics = cache_of(world.nodes[0]), metrics_of(world.nodes[0])
         assert await run(world.nodes[0], "MATCH (b:B) RETURN sum(b.n)") == [[3]]
-        cache._budget.report_shortage()
+        cache.budget.report_shortage()
         await cache.build(cache._current.point)  # a compaction keeps the partitions
         assert (metrics.builds, metrics.is_too_large) == (2, True)
         set_sharded(monkeypatch)
@@ -302,7 +302,7 @@ def test_a_shortage_ends_when_a_generation_for_other_partitions_takes_over(monke
 @pytest.mark.full
 def test_a_server_with_small_partitions_does_not_take_the_graph_for_small(monkeypatch):
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 1_000)
-    monkeypatch.setattr(column_cache, "RESHARD_S", 0)
+    monkeypatch.setattr(cache_upkeep, "RESHARD_S", 0)
 
     async def scenario(world):
         await populate(world)
