@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property, partial
+from html import unescape
 from pathlib import Path
 from typing import Any, Final, TypeVar
 from uuid import uuid4
@@ -48,7 +49,11 @@ _T = TypeVar("_T")
 
 _REASONS: Final = re.compile(
     r"<Code>(\w+)</Code>|status code: (\d+ [A-Za-z ]+)|message: \"([^\"\n]+)\""
+    r"|<Message>([^<\n]+)"
 )
+_REASON_CHARACTERS_MAX: Final = 400
+_NEEDS_CHECKSUM: Final = re.compile(r"(?i)<Message>[^<]*(content-md5|x-amz-checksum|object lock)")
+"""How S3 and its kin refuse an upload without a checksum, as under Object Lock."""
 
 _NO_CREDENTIALS: Final = "the environment has no credentials, and the machine gives none"
 _HINTS: Final = {
@@ -65,6 +70,8 @@ class Bucket:
 
     def __init__(self, url: str) -> None:
         self.url = url
+        self._sends_checksums = False
+        """Only once the store has asked for them, since some stores refuse such an upload."""
 
     @cached_property
     def _store(self) -> ObjectStore:
@@ -76,7 +83,8 @@ class Bucket:
             raise ValueError(problem)
         options: Any = client_options(prefix, os.environ, REQUEST_S)
         retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=RETRY_S)}
-        return from_url(self.url, client_options=options, retry_config=retries)
+        config: Any = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
+        return from_url(self.url, client_options=options, retry_config=retries, **config)
 
     async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
         """Run ``work`` in a thread. The raw error may name paths and hosts, so it is only
@@ -131,9 +139,16 @@ class Bucket:
         return bytes(found.bytes())
 
     def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
+        mode: Final = "overwrite" if overwrite else "create"
         try:
-            mode: Final = "overwrite" if overwrite else "create"
-            self._store.put(name, content, mode=mode, use_multipart=False)
+            try:
+                self._store.put(name, content, mode=mode, use_multipart=False)
+            except BaseError as error:
+                if not (self.url.startswith("s3:") and _NEEDS_CHECKSUM.search(str(error))):
+                    raise
+                self._sends_checksums = True
+                self._store = self._open()
+                self._store.put(name, content, mode=mode, use_multipart=False)
         except (AlreadyExistsError, PreconditionError):
             if overwrite:
                 raise
@@ -188,4 +203,5 @@ def _reason(error: Exception) -> str:
         if sign in str(error):
             return reason
     told = [word for found in _REASONS.findall(str(error)) for word in found if word]
-    return ", ".join(dict.fromkeys(told))[:200] or str(error).partition("\n")[0][:200]
+    reason = ", ".join(dict.fromkeys(map(unescape, told))) or str(error).partition("\n")[0]
+    return reason[:_REASON_CHARACTERS_MAX]

@@ -19,12 +19,16 @@ from cluster_core.jobs.backup.copier import STEP_S_MAX
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 
+UPLOADS = []
+"""For each upload, whether it had a checksum."""
+
 
 @pytest.fixture(autouse=True)
 def endpoint(monkeypatch):
     """An empty bucket that never answers below ``hanging``. The endpoint and the credentials are
     explicit, so the library asks no other host."""
     ended = threading.Event()
+    UPLOADS.clear()
 
     class Stub(BaseHTTPRequestHandler):
         def do_GET(self):
@@ -36,6 +40,23 @@ def endpoint(monkeypatch):
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
                 self.wfile.write(body)
+
+        def do_PUT(self):
+            """``locked`` needs a checksum, ``plain`` refuses one, and ``full`` refuses all."""
+            self.rfile.read(int(self.headers["Content-Length"]))
+            bucket = self.path.split("/")[1]
+            UPLOADS.append(has_checksum := "x-amz-checksum-sha256" in self.headers)
+            message = {
+                ("locked", False): "Content-MD5 OR x-amz-checksum- HTTP header is required",
+                ("plain", True): "Unsupported header",
+                ("full", False): "The bucket&apos;s quota is used up",
+            }.get((bucket, has_checksum))
+            body = f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>"
+            self.send_response(400 if message else 200)
+            self.send_header("ETag", '"1"')
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body.encode())
 
         def log_message(self, *_):
             pass
@@ -124,3 +145,18 @@ async def test_a_request_that_times_out_says_so(by_environment, monkeypatch):
         monkeypatch.setattr(stores, "REQUEST_S", 1)
     with pytest.raises(TargetFailed, match="the request timed out"):
         await Bucket("s3://bucket/hanging").folders("")
+
+
+@pytest.mark.parametrize(
+    ("bucket", "checksums"), [("locked", [False, True, True]), ("plain", [False, False])]
+)
+async def test_an_upload_has_a_checksum_once_the_store_has_asked_for_one(bucket, checksums):
+    target = Bucket(f"s3://{bucket}/graph")
+    assert await target.create("first", b"content")
+    await target.put("second", b"content")
+    assert checksums == UPLOADS
+
+
+async def test_an_error_keeps_the_message_of_the_store():
+    with pytest.raises(TargetFailed, match="InvalidRequest, The bucket's quota is used up"):
+        await Bucket("s3://full/graph").put("name", b"content")
