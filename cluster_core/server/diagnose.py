@@ -116,6 +116,7 @@ class Diagnostics:
             disks=node.storage.states(),
             differing=differing,
             reports=reports,
+            protocols=node.member_directory.announced,
             caches_without_disk=without_disk,
             damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},

@@ -168,7 +168,9 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
     async def both_releases_report_the_mix():
         expected = f"{VERSION} at node1; {release} at node2 and node3"
         reports = [await version_issues(http, url) for url in cluster.urls]
-        return all(expected in "".join(summaries) for summaries in reports)
+        return all(expected in "".join(summaries) for summaries in reports) and (
+            "is not supported" in "".join(reports[0])
+        ) == (release != PREVIOUS_REPORTS)
 
     async def replicas_agree():
         first, *others = [await local_contents(http, url) for url in cluster.urls]

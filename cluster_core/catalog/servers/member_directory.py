@@ -34,7 +34,7 @@ from cluster_core.common.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, Unavailable
 from cluster_core.topology.membership.bootstrap import InitialCluster
-from cluster_core.topology.membership.handshake import judge
+from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE, judge, unsupported_release
 from cluster_core.topology.membership.members import MemberList
 
 __all__ = ["EXCHANGE_MEMBERS", "Endpoints", "KnownMembers", "MemberDirectory"]
@@ -224,8 +224,15 @@ class MemberDirectory:
                 "the two may run"
             )
         self._learn_places({theirs.node_id: place})
-        self.announced[theirs.node_id] = theirs.protocols
+        self._note_protocols(theirs.node_id, theirs.protocols)
         return protocol
+
+    def _note_protocols(self, peer: NodeId, protocols: Protocols) -> None:
+        known, self.announced[peer] = self.announced.get(peer), protocols
+        release = unsupported_release(protocols)
+        if release is not None and (known is None or known.newest != protocols.newest):
+            text = "%s runs %s, and a mix with that release is not supported. %s"
+            log.warning(text, peer, release, SUPPORTED_UPGRADE)
 
     def _is_copy(self, node: NodeId, place: Endpoints) -> bool:
         """Return whether ``place`` belongs to a copy of the member's disk: the member is connected

@@ -24,7 +24,16 @@ from cluster_core.common.ports import Hello, Protocols
 from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.errors import Refused
 
-__all__ = ["FIRST_CLUSTER_VERSION", "SESSION_BYTES", "SPOKEN", "Welcome", "judge", "too_old"]
+__all__ = [
+    "FIRST_CLUSTER_VERSION",
+    "SESSION_BYTES",
+    "SPOKEN",
+    "SUPPORTED_UPGRADE",
+    "Welcome",
+    "judge",
+    "too_old",
+    "unsupported_release",
+]
 
 SESSION_BYTES: Final = 16
 
@@ -42,6 +51,21 @@ understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 
 FIRST_CLUSTER_VERSION: Final = 7
 """The version of a cluster that has not recorded one (``catalog/servers/cluster_version.py``)."""
+
+_BEFORE_PREVIOUS: Final = {
+    7: "0.2.0",
+    8: "0.3.0",
+    9: "0.4.0",
+    10: "0.5.0",
+    11: "0.6.0",
+    12: "0.7.0",
+}
+"""The releases before the previous one, by their newest protocol. They are admitted, so that a
+cluster which has skipped a release keeps serving, but a mix with them is not supported.
+"""
+SUPPORTED_UPGRADE: Final = (
+    "Stop all servers and start this release on each; a rolling upgrade must not skip a release"
+)
 
 
 class Welcome(msgspec.Struct, array_like=True, frozen=True):
@@ -85,3 +109,8 @@ def too_old(one: NodeId, its: Protocols, other: NodeId, others: Protocols) -> st
         f"the program of {one} is too old for that of {other}: it speaks no protocol after "
         f"{its.newest}, and {other} none before {others.oldest}; upgrade {one}"
     )
+
+
+def unsupported_release(theirs: Protocols) -> str | None:
+    """Return the release of a peer, if it is older than a rolling upgrade supports."""
+    return _BEFORE_PREVIOUS.get(theirs.newest)

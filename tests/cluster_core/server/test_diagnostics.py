@@ -12,6 +12,7 @@ import pytest
 import typer
 from msgspec.structs import replace as changed
 
+from cluster_core.common.ports import Protocols
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import IndexAdvice
 from cluster_core.common.reports.status import (
@@ -448,6 +449,17 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [
             ("critical", "certificate_expired", "the certificate of node1 has expired"),
             ("warning", "certificate_refused", "node1 cannot use its new certificate"),
+        ],
+    ),
+    (
+        replace(with_report("node3", version="0.1.0"), protocols={"node3": Protocols(7, 8)}),
+        [
+            (
+                "warning",
+                "versions_differ",
+                "the servers run different versions: 1.0.0 at node1 and node2; 0.1.0 at node3. "
+                "A mix with 0.3.0 at node3 is not supported",
+            )
         ],
     ),
     (
