@@ -152,7 +152,7 @@ CLAIMS: Final = (
     Claim("docs/use/embedding.md", _USAGE, language="python"),
     Claim("docs/use/embedding.md", "app/test_pytest_plugin.py", language="py", count=1),
     Claim("docs/use/expiry.md", "documentation/test_expiry_document.py", None, "cypher", count=4),
-    Claim("docs/use/folders.md", _FOLDERS, language="python", count=1),
+    Claim("docs/use/folders.md", _FOLDERS, language="python", count=2),
     Claim("docs/use/folders.md", "installed/test_other_libraries.py", language="py", count=1),
     Claim("docs/use/load-csv.md", _LOAD_CSV, language="cypher", count=1),
     Claim("docs/use/plugins.md", _PLUGINS, language="cypher", count=4),

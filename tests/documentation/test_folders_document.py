@@ -13,8 +13,8 @@ PAGE = ROOT / "docs/use/folders.md"
 
 
 def test_a_folder_grows_into_three_copies(tmp_path):
-    ((program, printed),) = programs_of(PAGE)
-    assert run_program(program, tmp_path, {}) == printed
+    for program, printed in programs_of(PAGE):
+        assert run_program(program, tmp_path, {}) == printed
     (tmp_path / "cities.csv").write_text(*blocks_of(PAGE, "csv"))
     key = (tmp_path / "graph/admin-key").read_text().strip()
     with Shell(tmp_path, ports_for(8080, 8081, 8082)) as shell:
