@@ -182,6 +182,12 @@ class TestRoundTrips:
             db.load_nodes(frame, "Day", key="day")
         assert caught[0].filename == __file__
 
+    def test_a_load_warns_of_the_columns_that_describe_nodes(self, db) -> None:
+        db.load_nodes([{"id": 1}], "Described", key="id")
+        frame = db.find_nodes("Described").to_pandas()
+        with pytest.warns(UserWarning, match="'_cid' and '_labels'.*stored as properties"):
+            assert db.load_nodes(frame, "Described", key="id").updated == 1
+
     @pytest.mark.parametrize("kind", [pd.DataFrame, pl.from_pandas])
     def test_an_upsert_warns_once_it_replaces_a_date(self, db, kind) -> None:
         label = kind.__name__

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Sequence
 from typing import Any
 
@@ -58,6 +59,12 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         require_columns(frame, key)
         if key and not labels:
             raise ValueError("a key identifies a node within a label, so give a label")
+        if {"_cid", "_labels"} <= set(frame.names) and "_cid" not in key:
+            warnings.warn(
+                "the columns '_cid' and '_labels' describe the nodes of a result, but are stored "
+                "as properties. To load the properties alone, drop these columns",
+                stacklevel=2,
+            )
         if key:
             await ensure_unique_index(self, labels[0], key, self._timeout_s)
             await warn_of_replaced_dates(self, frame, labels[0], key)
