@@ -39,6 +39,7 @@ class FacadeBase:
     config: ClusterConfig
     lifecycle: Lifecycle
     _viewer: Principal = UNRESTRICTED
+    _through_alias = False
 
     def seen_by(self, principal: Principal) -> Self:
         """Return this object with reports that omit the databases that ``principal`` may not see.

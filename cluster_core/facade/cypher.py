@@ -128,10 +128,13 @@ class CypherApi(FacadeBase):
         if prepared.program.access == "schema":  # report an outage before the long timeout
             soon = min(deadline, self._deadline(None))
             await self.node.router.leader_for_client(META_GROUP, soon)
-        freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
         needs = prepared.requirements
         name = SYSTEM_DATABASE if needs.command else needs.database_in(self._name)
+        through_alias = prepared.target is not None or (self._through_alias and name == self._name)
+        freshness = Freshness(
+            consistency or "strong", session, max_staleness_ms, through_alias=through_alias
+        )
         if name != DATABASE and needs.uses_graph:
             await self.node.database_catalog.resolve(name, min(deadline, self._deadline(None)))
 
@@ -178,7 +181,9 @@ class CypherApi(FacadeBase):
         self._cypher_deadline(timeout_ms)  # validates the timeout
         if isolation is not None and isolation not in get_args(IsolationLevel):
             raise InvalidRequest("isolation must be 'serializable' or 'read-committed'")
-        freshness = Freshness(consistency, session, max_staleness_ms)
+        freshness = Freshness(
+            consistency, session, max_staleness_ms, through_alias=self._through_alias
+        )
         client = client or ClientInfo()
         may_use_graph = self._name != SYSTEM_DATABASE and client.principal.may("access", self._name)
         return self._statements(self._name, client, uses_graph=may_use_graph).begin(

@@ -175,6 +175,7 @@ class DataApi(FacadeBase):
                 deadline=deadline,
                 session=session,
                 max_staleness_ms=max_staleness_ms,
+                through_alias=self._through_alias,
             ),
         )
 

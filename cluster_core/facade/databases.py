@@ -29,7 +29,8 @@ class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, Sta
     Reports are limited to this database.
     """
 
-    def __init__(self, lifecycle: Lifecycle, name: str) -> None:
+    def __init__(self, lifecycle: Lifecycle, name: str, *, through_alias: bool = False) -> None:
+        self._through_alias = through_alias
         self.lifecycle = lifecycle
         self.config = lifecycle.config
         self.name: Final = name
@@ -63,13 +64,15 @@ class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, Sta
 class DatabaseApi(FacadeBase):
     """Manages the databases of the cluster. Names are case-insensitive."""
 
-    def database(self, name: str) -> DatabaseHandle:
+    def database(self, name: str, *, through_alias: bool = False) -> DatabaseHandle:
         """Return the handle of a database, without checking that it exists.
 
         Another server may have created it a moment ago; :meth:`find_database` waits for that.
-        Pass an alias through :meth:`resolve_alias` first.
+        Pass an alias through :meth:`resolve_alias` first, and set ``through_alias``, so that no
+        stale read precedes the alias's last switch.
         """
-        return DatabaseHandle(self.lifecycle, name.lower() if name.isascii() else name)
+        name = name.lower() if name.isascii() else name
+        return DatabaseHandle(self.lifecycle, name, through_alias=through_alias)
 
     async def find_database(self, name: str, *, timeout_ms: int | None = None) -> DatabaseInfo:
         """Return a database. Raises NotFound only after this server has caught up."""

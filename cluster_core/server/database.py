@@ -287,6 +287,7 @@ class Database:
             self.indexes,
             has_peers=lambda: len(self._server.member_directory.members.present) > 1,
             require_kept=self._require_kept,
+            alias_epoch=self._server.credentials.alias_epoch,
             mode=self.mode,
             catch_up=self._server.database_catalog.catch_up,
             gather_of=self._query_gather,
@@ -521,10 +522,16 @@ class Database:
             divergences,
         )
 
-    def _require_kept(self, seen: Timestamp, who: str) -> None:
-        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back."""
+    def _require_kept(self, seen: Timestamp, who: str, through_alias: bool = False) -> None:
+        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back.
+
+        While this database alone was missing or closed, an alias led to another one. A session from
+        that time has therefore lost nothing that the switch would have kept.
+        """
         self._server.initial_cluster.require_kept(seen, who)
-        self.mode().kept(seen, who)
+        mode = self.mode()
+        if not (through_alias and seen < mode.begins and self.restores.was_filled_alone()):
+            mode.kept(seen, who)
 
     # Background work.
 

@@ -656,7 +656,7 @@ class FakeDatabase:
     async def drop_database(self, name: str) -> DatabaseInfo:
         return self.catalog.pop((await self.find_database(name)).name)
 
-    def database(self, name: str) -> Self:
+    def database(self, name: str, *, through_alias: bool = False) -> Self:
         return self
 
     def seen_by(self, principal: Principal) -> Self:

@@ -203,6 +203,11 @@ GUARANTEES: Final = {
         "test_a_server_whose_catalog_lags_never_uses_the_old_target",
         "resolves_an_alias_locally",
     ),
+    "A read through an alias never precedes its switch": Evidence(
+        "databases/test_aliases.py",
+        "test_a_stale_read_sees_what_the_target_had_at_the_switch",
+        "reads_before_a_switch",
+    ),
     "No denial is lost": Evidence(
         "access/test_denials.py",
         "test_no_denial_is_lost[drop_and_create-reading]",

@@ -89,7 +89,10 @@ def with_neo4j_database(scope: Scope) -> Scope:
 
 def served_by(scope: Scope, cluster: Database) -> Graph:
     """Return the database that a request addresses."""
-    return cluster.database(scope["caller"].database) if "database" in scope else cluster
+    if "database" not in scope:
+        return cluster
+    caller = scope["caller"]
+    return cluster.database(caller.database, through_alias=caller.alias is not None)
 
 
 async def has_graph(

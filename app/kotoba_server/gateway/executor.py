@@ -154,7 +154,7 @@ class CypherExecutor:
 
     # Explicit transactions.
 
-    def begin(self, database: str) -> Transaction:
+    def begin(self, database: str, *, through_alias: bool = False) -> Transaction:
         """Begin a transaction, in which all statements run from now on. Raises Forbidden."""
         caller, options, dialect = self.caller, self.options, self.dialect
         client = self._new_client()
@@ -164,7 +164,7 @@ class CypherExecutor:
             database = SYSTEM_DATABASE
         if self._access.query_log is not None:
             self._access.query_log.watch_transaction(caller, client)
-        handle = self._served(database).begin_cypher(
+        handle = self._served(database, through_alias=through_alias).begin_cypher(
             read_only=options.read_only,
             consistency=options.consistency,
             session=options.session,
@@ -295,10 +295,13 @@ class CypherExecutor:
         """Return the transaction for a statement on ``database``. Raises CypherError."""
         needs, targets = statement.requirements, transaction.targets
         if transaction.may_move and needs.uses_graph:
-            if database != transaction.database and transaction.handle.is_open:
+            through_alias = statement.target is not None
+            may_precede_switch = through_alias and self.options.consistency != "strong"
+            must_move = database != transaction.database or may_precede_switch
+            if must_move and transaction.handle.is_open:
                 await self._cluster.find_database(database)
                 self.rollback()
-                transaction = self.begin(database)
+                transaction = self.begin(database, through_alias=through_alias)
                 transaction.targets = targets
             transaction.may_move = False
         needs.require_transaction_on(transaction.database, database)
@@ -311,5 +314,7 @@ class CypherExecutor:
             self.on_client(client)
         return client
 
-    def _served(self, database: str) -> CypherDatabase:
+    def _served(self, database: str, *, through_alias: bool = False) -> CypherDatabase:
+        if through_alias or (self.caller.alias is not None and database == self.caller.database):
+            return self._cluster.database(database, through_alias=True)
         return self._cluster if database == DATABASE else self._cluster.database(database)

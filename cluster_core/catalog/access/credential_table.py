@@ -137,6 +137,7 @@ class CredentialTable:
         """The meta group's applied index that ``_table`` reflects."""
         self._stored: bytes | None = None
         self._table = self._founded
+        self._alias_epoch = 0
         self._local_keys = local_keys
         self._principals = self.resolved(founded)
         self._started = asyncio.get_running_loop().time()
@@ -174,6 +175,11 @@ class CredentialTable:
         self._refresh()
         return self._is_current()
 
+    def alias_epoch(self) -> int:
+        """Return a number that grows whenever the local copy may have passed an alias's switch."""
+        self._refresh()
+        return self._alias_epoch
+
     def _is_current(self) -> bool:
         now = asyncio.get_running_loop().time()
         if self._current_at is not None and now - self._current_at <= self._trusted_s:
@@ -196,6 +202,7 @@ class CredentialTable:
     def learn(self, table: Table | None) -> None:
         """Adopt a committed table if it is newer. A response has None for an unchanged one."""
         if table is not None and table.version > self._table.version:
+            self._alias_epoch += _may_switch_aliases(self._table, table)
             self._table, self._principals = table, self.resolved(table.credentials)
             self._enforce()
 
@@ -424,6 +431,11 @@ class CredentialTable:
 def size_of(accounts: Accounts) -> int:
     """Return the stored size in bytes."""
     return len(_encode(accounts))
+
+
+def _may_switch_aliases(before: Table, after: Table) -> bool:
+    """The versions in between may have switched an alias away and back."""
+    return after.version > before.version + 1 or before.accounts.aliases != after.accounts.aliases
 
 
 def _keeps_invariants(before: Credentials, after: Credentials) -> bool:

@@ -36,19 +36,26 @@ class Freshness(msgspec.Struct, frozen=True):
     ``session`` is the latest timestamp of the client's own writes and reads, and
     ``max_staleness_ms`` bounds the age of the result. Both apply to every level below ``strong``.
     ``in_pages`` means that further pages must see the same snapshot, which a server's latest local
-    state does not provide.
+    state does not provide. ``through_alias`` means that the client has named an alias, whose last
+    switch the read must not precede (``alias_floor.py``).
     """
 
     consistency: Consistency = "strong"
     session: Timestamp | None = None
     max_staleness_ms: int | None = None
     in_pages: bool = False
+    through_alias: bool = False
+
+    @property
+    def is_strong(self) -> bool:
+        """True also for ``read_your_writes`` without a session."""
+        if self.consistency == "read_your_writes":
+            return self.session is None
+        return self.consistency == "strong"
 
     def oldest(self, staleness_bound: StalenessBound) -> Timestamp | None:
         """The lowest acceptable timestamp: 0 for any local state, None for a strong read."""
-        if self.consistency == "strong":
-            return None
-        if self.consistency == "read_your_writes" and self.session is None:
+        if self.is_strong:
             return None
         oldest = self.session or int(self.in_pages)
         if self.max_staleness_ms is not None:

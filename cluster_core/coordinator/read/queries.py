@@ -20,6 +20,7 @@ from cluster_core.common.resources.tenants import OWNER, Slots
 from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.scheduling.scheduler import REQUEST
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
+from cluster_core.coordinator.read.alias_floor import AliasFloor
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.read.read_points import Reads
@@ -65,7 +66,8 @@ class Queries:
         indexes: IndexTable,
         *,
         has_peers: Callable[[], bool],
-        require_kept: Callable[[Timestamp, str], None],
+        require_kept: Callable[[Timestamp, str, bool], None],
+        alias_epoch: Callable[[], int],
         mode: Callable[[], Mode],
         catch_up: Callable[[float], Awaitable[None]],
         gather_of: GatherFactory,
@@ -81,6 +83,7 @@ class Queries:
         self._indexes = indexes
         self._has_peers = has_peers
         self._require_kept = require_kept
+        self._alias_floor = AliasFloor(reads, alias_epoch)
         self._mode = mode
         self._catch_up = catch_up
         self._gather_of = gather_of
@@ -95,6 +98,7 @@ class Queries:
         deadline: float,
         session: Timestamp | None = None,
         max_staleness_ms: int | None = None,
+        through_alias: bool = False,
     ) -> QueryResult:
         """Run a query on a snapshot with the requested :class:`Freshness`."""
         self._pacer.requests += 1
@@ -105,9 +109,11 @@ class Queries:
         )
         check_query(query, self._limits)
         check_points(query, self._router.cluster_version())
-        freshness = Freshness(consistency, session, max_staleness_ms)
+        freshness = Freshness(consistency, session, max_staleness_ms, through_alias=through_alias)
         if session is not None and consistency != "strong":
-            self._require_kept(session, "this session")
+            self._require_kept(session, "this session", through_alias)
+        if through_alias and as_of is None and cursor_timestamp(query) is None:
+            freshness = await self._after_switch(freshness, deadline)
         is_plain = as_of is None and not sought and self._mode().name != "following"
         if isinstance(query, Get) and len(query.cids) == 1 and is_plain and not query.exact:
             found = await self._get_vertex(query.cids[0], freshness, deadline)
@@ -149,7 +155,7 @@ class Queries:
         if as_of is not None:
             pinned = self._mode().kept(as_of, "as_of")
         elif pinned is not None:
-            self._require_kept(pinned, "the page before")
+            self._require_kept(pinned, "the page before", False)
         while True:
             snapshot, given = await self._snapshot(freshness, pinned, deadline)
             point = snapshot.point
@@ -214,7 +220,9 @@ class Queries:
         """A snapshot for a multi-step read. Even ``eventual`` gets a real one if available."""
         self._pacer.requests += REQUEST.get() is not None
         if freshness.session is not None and freshness.consistency != "strong":
-            self._require_kept(freshness.session, "this session")
+            self._require_kept(freshness.session, "this session", freshness.through_alias)
+        if freshness.through_alias and as_of is None:
+            freshness = await self._after_switch(freshness, deadline)
         is_unbounded = (
             freshness.max_staleness_ms is None and freshness.oldest(self._staleness_bound) == 0
         )
@@ -223,6 +231,16 @@ class Queries:
         elif is_unbounded and self._has_snapshot():
             freshness = self._in_pages(freshness)
         return await self._snapshot(freshness, as_of, deadline)
+
+    async def _after_switch(self, freshness: Freshness, deadline: float) -> Freshness:
+        """Raise the session of a stale read to the alias floor. A standby has no such floor."""
+        if freshness.is_strong or self._mode().name == "following":
+            return freshness
+        floor = await self._alias_floor.timestamp(deadline)
+        is_unbounded = freshness.session is None and freshness.max_staleness_ms is None
+        if is_unbounded and self._follower_reads.complete_here() >= floor:
+            return freshness  # the latest local state will do, and is newer than a closed one
+        return msgspec.structs.replace(freshness, session=max(freshness.session or 0, floor))
 
     def speculative(self) -> Snapshot | None:
         """A recent closed snapshot, if there is one. It takes no message."""

@@ -38,6 +38,7 @@ from cluster_core.jobs.ingest.driver import IngestDriver, give_up
 from cluster_core.jobs.ingest.job import (
     JOB,
     IngestJob,
+    decode_job,
     encode_job,
     newest_job,
     sum_bytes,
@@ -170,6 +171,13 @@ class Restores:
 
     async def status(self, deadline: float) -> RestoreStatus:
         return (await self._meta.ask(_JOB, None, deadline)).status()
+
+    def was_filled_alone(self) -> bool:
+        """True if the last job restored or bulk-loaded only this database, not the cluster."""
+        if (stored := self._meta.state(JOB)) is None:
+            return False
+        job = decode_job(stored)
+        return job.is_bulk_load or (bool(job.archived) and not (job.part_of or job.source))
 
     async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
         return (await self._meta.ask(_CHANGE, _RestoreCommand(state), deadline)).status()

@@ -1,15 +1,18 @@
 """Tests the commands on aliases, and their use and privileges over Bolt and HTTP."""
 
 import json
+from functools import partial
 
 import httpx
 import pytest
 import pytest_asyncio
 import websockets
+from neo4j import Query
 from neo4j.exceptions import ClientError
 from neo4j.time import Date
 
 from cluster_core.errors import NoLeader
+from kotoba_server.bolt.consistency import METADATA_KEY
 from tests.app.bolt.test_administration import PASSWORD, add_user, code_of, rows
 from tests.app.bolt.test_databases import connect
 from tests.fuzz.runs import KEY, serving
@@ -100,6 +103,38 @@ async def test_use_keeps_its_target_for_the_whole_transaction(admin):
             assert (await result.value(), (await result.consume()).database) == (["blue"], "blue")
             await rows(admin, SWITCH)
     assert await rows(admin, f"USE app {NAME}") == [["green"]]
+
+
+async def test_a_stale_read_sees_what_the_target_had_at_the_switch(admin, http):
+    count, causal = "MATCH (n:Edition) RETURN count(n)", {METADATA_KEY: "read_your_writes"}
+    stale = {"consistency": "eventual", "max_staleness_ms": 60_000}
+
+    async def over_bolt(database, use, is_explicit):
+        async with admin.session(database=database, default_access_mode="READ") as session:
+            if not is_explicit:
+                return (await (await session.run(Query(use + count, causal))).value())[0]
+            async with await session.begin_transaction(causal) as transaction:
+                return (await (await transaction.run(use + count)).value())[0]
+
+    async def over_http(route, body):
+        answer = await http.post(f"/v1/databases/app/{route}", json=body | stale)
+        return answer.raise_for_status().json()["rows"]
+
+    async def as_cypher():
+        return (await over_http("cypher", {"statement": count}))[0][0]
+
+    async def as_json():
+        return len(
+            await over_http("query", {"query": {"kind": "find_nodes", "labels": ["Edition"]}})
+        )
+
+    names = ("app", ""), ("green", "USE app "), ("neo4j", "USE app ")
+    reads = [partial(over_bolt, *name, explicit) for name in names for explicit in (False, True)]
+    for edition, read in enumerate([*reads, as_cypher, as_json], 1):
+        await rows(admin, "ALTER ALIAS app SET DATABASE TARGET blue")
+        await rows(admin, "CREATE (:Edition)", "neo4j")
+        await rows(admin, "ALTER ALIAS app SET DATABASE TARGET neo4j")
+        assert await read() == edition
 
 
 async def test_json_routes_and_limited_keys_take_an_alias(admin, http):

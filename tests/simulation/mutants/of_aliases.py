@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.catalog.access import credential_table
 from cluster_core.catalog.aliases import Aliases
 from cluster_core.catalog.databases import Databases
+from cluster_core.coordinator.read.alias_floor import AliasFloor
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import aliases
 from tests.simulation.schedules.databases import ONE_PARTITION
@@ -34,7 +36,40 @@ def overlooks_a_proposed_database(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Aliases, "_validator", at_once)
 
 
+def reads_before_a_switch(patch: pytest.MonkeyPatch) -> None:
+    """A stale read through an alias takes any closed snapshot of the target."""
+
+    async def no_floor(self: AliasFloor, deadline: float) -> int:
+        return 0
+
+    patch.setattr(AliasFloor, "timestamp", no_floor)
+
+
+def overlooks_a_switch_and_back(patch: pytest.MonkeyPatch) -> None:
+    """A server keeps its floor while the aliases look the same."""
+    patch.setattr(
+        credential_table,
+        "_may_switch_aliases",
+        lambda before, after: before.accounts.aliases != after.accounts.aliases,
+    )
+
+
 MUTANTS = [
+    *(
+        Mutant(
+            broken=broken,
+            area="Databases",
+            rule=rule,
+            scenario=Everywhere(aliases.read_after_a_switch, ONE_PARTITION),
+            checker="alias contents",
+            within=3,
+            quick=broken is reads_before_a_switch,
+        )
+        for broken, rule in (
+            (reads_before_a_switch, "a read through an alias never precedes its switch"),
+            (overlooks_a_switch_and_back, "a skipped version of the aliases counts as a switch"),
+        )
+    ),
     Mutant(
         broken=resolves_an_alias_locally,
         area="Databases",

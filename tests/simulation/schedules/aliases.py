@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from typing import Any
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import KotobaError, NotFound
+from tests.simulation.checks.invariants.alias_contents import AliasContents
 from tests.simulation.checks.invariants.alias_order import AliasOrder
 from tests.simulation.clients.tenants import UNSURE
 from tests.simulation.harness.chaos import Chaos
@@ -98,3 +100,67 @@ async def race_with_database_commands(world: World) -> None:
         ):
             racing = succeeds(f"CREATE ALIAS {alias}", 0), succeeds(other, delay_s)
             assert sum(await asyncio.gather(*racing)) == 1, f"an alias conflicts with {other}"
+
+
+async def _publish(node: SimNode, target: str, contents: AliasContents, edition: int) -> None:
+    """Write an edition to ``target``, and switch the alias to it at once."""
+    await _run(node, f"USE {target} CREATE (:Catalog {{edition: {edition}}})")
+    await _switch(node, target)
+    contents.switched = edition
+
+
+async def _read_edition(node: SimNode, **freshness: Any) -> int:
+    statement = "USE app MATCH (c:Catalog) RETURN coalesce(max(c.edition), 0)"
+    result = await node.ask(lambda cluster: cluster.execute_cypher(statement, **freshness))
+    return int(result.rows[0][0])
+
+
+async def read_after_a_switch(world: World) -> None:
+    """The reader misses the second switch, so the third leaves the alias as it has known it."""
+    leader, contents = await _leader_with(world, "blue", "green"), AliasContents()
+    reader = next(node for node in world.nodes if node is not leader)
+    silenced = silence(world, towards=reader)
+
+    async def read() -> None:
+        await contents.check(_read_edition(reader, consistency="eventual", max_staleness_ms=2_000))
+
+    await asyncio.sleep(1)
+    await _publish(leader, "blue", contents, 1)
+    await read()
+    await asyncio.sleep(1)
+    silenced.add(META_GROUP)
+    await _publish(leader, "green", contents, 2)
+    await _publish(leader, "blue", contents, 3)
+    silenced.clear()
+    await read()
+
+
+async def read_beside_switches_and_faults(world: World) -> None:
+    """Every server reads at each weak level, also just after its restart."""
+    await _leader_with(world, "blue", "green")
+    contents = AliasContents()
+    await _publish(world.nodes[0], "blue", contents, 1)
+    chaos, until = Chaos(world, turnover=False), world.loop.time() + 16
+    levels: list[dict[str, Any]] = [
+        {"consistency": "eventual"},
+        {"consistency": "eventual", "max_staleness_ms": 2_000},
+        {"consistency": "read_your_writes", "session": world.nodes[0].cluster.now()},
+    ]
+
+    async def keep_reading(node: SimNode) -> None:
+        while world.loop.time() < until:
+            with suppress(*UNSURE):
+                await contents.check(_read_edition(node, **world.random.choice(levels)))
+            await asyncio.sleep(0.05)
+
+    async def keep_publishing() -> None:
+        while world.loop.time() < until:
+            edition = contents.switched + 1  # after a failure, the other target may still be named
+            node, target = world.random.choice(world.nodes), ("green", "blue")[edition % 2]
+            with suppress(*UNSURE):
+                await _publish(node, target, contents, edition)
+            await asyncio.sleep(1)
+
+    await asyncio.gather(chaos.run(until), keep_publishing(), *map(keep_reading, world.nodes))
+    await chaos.end()
+    assert contents.switched > 2

@@ -9,7 +9,14 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
 from cluster_core.common.types import META_GROUP
 from cluster_core.common.versioning.versions import ALIASES
-from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, ReadOnly, RetryError
+from cluster_core.errors import (
+    AlreadyExists,
+    HistoryLost,
+    InvalidRequest,
+    KotobaError,
+    ReadOnly,
+    RetryError,
+)
 from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play
@@ -43,6 +50,60 @@ async def require_target(site, target):
 
 def test_a_server_whose_catalog_lags_never_uses_the_old_target():
     play(0, aliases.switch_beside_a_lagging_server, config=ONE_PARTITION)
+
+
+def test_a_stale_read_sees_what_the_target_had_at_the_switch():
+    play(0, aliases.read_after_a_switch, config=ONE_PARTITION)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(3))
+def test_no_read_precedes_a_switch_under_faults(seed):
+    play(seed, aliases.read_beside_switches_and_faults, config=ONE_PARTITION)
+
+
+async def read_in_session(node, name, session):
+    statement = f"USE `{name}` MATCH (p:Part) RETURN count(p)"
+    how = {"consistency": "read_your_writes", "session": session}
+    return (await node.ask(lambda cluster: cluster.execute_cypher(statement, **how))).rows[0][0]
+
+
+@pytest.mark.full
+def test_a_session_survives_the_switch_back_to_a_restored_database():
+    async def scenario(world):
+        site = await with_alias(world)
+        await site.back_up()
+        await site.execute("system", SWITCH)
+        await site.execute("system", "DROP DATABASE blue")
+        session = world.nodes[0].cluster.now()
+        await asyncio.sleep(3)
+        await site.restore("blue")
+        await site.restored("blue")
+        await site.execute("system", "ALTER ALIAS `my app` SET DATABASE TARGET blue")
+        await restart_with(world.nodes[-1], SPOKEN)
+        await world.until_ready()
+        for node in world.nodes:
+            assert await read_in_session(node, "my app", session) == 4
+            with pytest.raises(HistoryLost):
+                await read_in_session(node, "blue", session)
+
+    play(0, scenario, config=ONE_PARTITION)
+
+
+@pytest.mark.full
+def test_an_alias_does_not_hide_that_the_whole_cluster_went_back():
+    async def scenario(world):
+        site = await with_alias(world)
+        await site.back_up()
+        await asyncio.sleep(1)
+        session = world.nodes[0].cluster.now()
+        site = await site.lose_everything()
+        await site.restore(forget_keys=True)
+        await site.restored()
+        with pytest.raises(HistoryLost):
+            await read_in_session(world.nodes[0], "my app", session)
+
+    play(0, scenario, config=ONE_PARTITION)
 
 
 @pytest.mark.full
