@@ -136,11 +136,15 @@ class Principals:
                 self._effective.clear()
             found = self._effective[roles, home] = effective(
                 (self.roles[role] for role in roles if role in self.roles),
-                self.aliases[home].target if home in self.aliases else home or DEFAULT_HOME,
+                self.home_database(home),
                 is_admin=ADMIN in roles,
                 opts_in=self.restricted_writes,
             )
         return found
+
+    def home_database(self, home: str | None) -> str:
+        """Return the database for which a user's ``home`` stands."""
+        return self.aliases[home].target if home in self.aliases else home or DEFAULT_HOME
 
     def _resolve_token(self, login: Principal, token: TokenRoles) -> Principal | None:
         if token.must_exist and any(role not in self.roles for role in token.names):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cluster_core.catalog.access.denials import denials_in, missing_in
 from cluster_core.catalog.credentials import Alias
 from cluster_core.catalog.database_table import folded
 from cluster_core.coordinator.administration.context import Request, Row
+from cluster_core.coordinator.administration.notices import review_switch
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.semantics.property_values import stored
 from cluster_core.errors import AlreadyExists, InvalidRequest
@@ -31,7 +31,7 @@ async def create_alias(
         if if_not_exists:
             return False
         raise
-    _warn_of_lost_denials(request, before, alias.target)
+    await review_switch(request, alias.name, before, alias.target)
     return is_changed
 
 
@@ -40,12 +40,16 @@ async def alter_alias(request: Request, name: str, if_exists: bool, **given: Any
     changes = {field: convert[field](value) for field, value in given.items()}
     (before,) = await aliases.resolve([name], request.deadline)
     is_changed = await aliases.alter(name, changes, request.deadline, if_exists=if_exists)
-    _warn_of_lost_denials(request, before, aliases.target_of(name))
+    await review_switch(request, folded(name), before, aliases.target_of(name))
     return is_changed
 
 
 async def drop_alias(request: Request, name: str, if_exists: bool) -> bool:
-    return await request.catalog.aliases.alter(name, None, request.deadline, if_exists=if_exists)
+    aliases = request.catalog.aliases
+    (before,) = await aliases.resolve([name], request.deadline)
+    is_changed = await aliases.alter(name, None, request.deadline, if_exists=if_exists)
+    await review_switch(request, folded(name), before, folded(name))
+    return is_changed
 
 
 def _target(name: Any) -> str:
@@ -60,18 +64,6 @@ def _encoded(properties: Any) -> bytes:
     if len(encoded := encode_properties(values)) > PROPERTIES_BYTES_MAX:
         raise InvalidRequest(f"PROPERTIES may take at most {PROPERTIES_BYTES_MAX} bytes")
     return encoded
-
-
-def _warn_of_lost_denials(request: Request, before: str, after: str) -> None:
-    """Warn if a name that stood for the database ``before`` has shed denials."""
-    accounts = request.catalog.credentials.listed_accounts
-    held = (denial.on(after) for denial in denials_in(accounts) if denial.rule.database == before)
-    if roles := sorted({denial.role for denial in missing_in(accounts, held)}):
-        request.notify(
-            "surprise",
-            f"Privileges belong to the target of an alias. These roles have denials on `{before}` "
-            f"that they lack on `{after}`: {', '.join(roles)}.",
-        )
 
 
 async def listed_aliases(request: Request, *name: str | None) -> list[Row]:

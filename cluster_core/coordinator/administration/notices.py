@@ -10,6 +10,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from cluster_core.catalog.access.denials import denials_in
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.access.privilege_forms import form_of_rule, impersonations
@@ -33,7 +35,7 @@ from cluster_core.common.security.principals import ALL_DATABASES
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.cypher.procedures.registry import PROCEDURES, user_defined_functions
 
-__all__ = ["review_accounts", "review_names", "review_rules"]
+__all__ = ["review_accounts", "review_names", "review_rules", "review_switch"]
 
 _SHOWN_MAX: Final = 20
 _OPT_IN: Final = (
@@ -71,6 +73,10 @@ _FINDINGS: Final[dict[str, tuple[Notice, str]]] = {
     "exempt": ("surprise", "Denials do not apply to these users, who have the role admin"),
     "unbound": ("surprise", "These users are no longer bound by denials of their roles"),
     "moved": ("surprise", "Denials on the home database no longer cover the former home of"),
+    "left home": (
+        "lost",
+        "Grants on the home database, such as PUBLIC's ACCESS, no longer cover the former home of",
+    ),
     "copy": ("surprise", "A copy of admin administers nothing. Grant privileges ON DBMS to"),
     "token": (
         "surprise",
@@ -87,8 +93,12 @@ def _report(request: Request, findings: Iterable[tuple[str, str]]) -> None:
         subjects[finding].add(subject)
     for finding, names in sorted(subjects.items()):
         notice, text = _FINDINGS[finding]
-        more = f" and {len(names) - _SHOWN_MAX} more" if len(names) > _SHOWN_MAX else ""
-        request.notify(notice, f"{text}: {', '.join(sorted(names)[:_SHOWN_MAX])}{more}.")
+        request.notify(notice, f"{text}: {_listed(names)}.")
+
+
+def _listed(names: Collection[str]) -> str:
+    more = f" and {len(names) - _SHOWN_MAX} more" if len(names) > _SHOWN_MAX else ""
+    return ", ".join(sorted(names)[:_SHOWN_MAX]) + more
 
 
 # The privileges in a command.
@@ -171,6 +181,74 @@ async def review_names(
     _report(request, findings)
 
 
+# The switch of an alias.
+
+
+async def review_switch(request: Request, name: str, before: str, after: str) -> None:
+    """Report whose privileges change, now that ``name`` stands for ``after`` and not ``before``.
+
+    A name that is no alias stands for itself. Rules that name a database stay with it, so clients
+    of the alias may lose them. Rules ``ON HOME`` follow the alias, so the old target loses them.
+    """
+    if before == after:
+        return
+    accounts = request.catalog.credentials.listed_accounts
+    rules = {role.name: rules_of(role) for role in accounts.roles_by_name().values()}
+    if after != name:
+        await _review_new_target(request, accounts, rules, before, after)
+    if before != name:
+        findings: list[tuple[str, str]] = []
+        for user in accounts.users:
+            if user.home == name and ADMIN not in user.roles:
+                held = {rule for role in (*user.roles, PUBLIC) for rule in rules.get(role, ())}
+                lost = _uncovered(held, HOME_DATABASE, before)
+                findings += (
+                    ("moved" if rule.is_denial else "left home", user.name) for rule in lost
+                )
+                await give_way()
+        _report(request, findings)
+
+
+async def _review_new_target(
+    request: Request,
+    accounts: Accounts,
+    rules: Mapping[str, set[ActionRule]],
+    before: str,
+    after: str,
+) -> None:
+    denied, granted = set[str](), set[str]()
+    for role, held in rules.items():
+        for rule in _uncovered(held, before, after):
+            (denied if rule.is_denial else granted).add(role)
+        await give_way()
+    keys = {
+        limited.key.name
+        for limited in accounts.limited_keys
+        if before in limited.databases and after not in limited.databases
+    }
+    losses: tuple[tuple[Notice, str, set[str]], ...] = (
+        ("surprise", "roles have denials", denied),
+        ("lost", "roles have grants", granted),
+        ("lost", "API keys have privileges", keys),
+    )
+    for notice, what, names in losses:
+        if names:
+            request.notify(
+                notice,
+                f"Privileges belong to the target of an alias. These {what} on `{before}` that "
+                f"they lack on `{after}`: {_listed(names)}.",
+            )
+
+
+def _uncovered(held: set[ActionRule], scope: str, database: str) -> Iterator[ActionRule]:
+    """Yield the rules on ``scope`` that no rule on ``database`` or on all databases includes."""
+    for rule in held:
+        if rule.database == scope and held.isdisjoint(
+            _covering(replace(rule, database=database), is_denial=rule.is_denial)
+        ):
+            yield rule
+
+
 # The effects of any command.
 
 
@@ -186,9 +264,10 @@ async def review_accounts(
         earlier = old.users.get(user.name)
         if earlier is None or (earlier == user and changed.isdisjoint((*user.roles, PUBLIC))):
             continue
+        has_moved = old.home_database(earlier.home) != new.home_database(user.home)
         found = [
             *_new_caveats(old, earlier, new, user),
-            *_of_denials(old_denials, earlier, new_denials, user),
+            *_of_denials(old_denials, earlier, new_denials, user, has_moved=has_moved),
         ]
         findings += product(found, [user.name])
         await give_way()
@@ -231,6 +310,8 @@ def _of_denials(
     earlier: User,
     new: Mapping[str, Collection[ActionRule]],
     user: User,
+    *,
+    has_moved: bool,
 ) -> Iterator[str]:
     before = {rule for role in earlier.roles for rule in old[role]}
     after = {rule for role in user.roles for rule in new[role]}
@@ -240,7 +321,5 @@ def _of_denials(
             yield "exempt"
     elif user.roles != earlier.roles and before.difference(after, new[PUBLIC]):
         yield "unbound"
-    elif user.home != earlier.home and any(
-        rule.database == HOME_DATABASE for rule in after.union(new[PUBLIC])
-    ):
+    elif has_moved and any(rule.database == HOME_DATABASE for rule in after.union(new[PUBLIC])):
         yield "moved"

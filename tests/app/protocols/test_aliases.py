@@ -205,6 +205,50 @@ async def test_the_privileges_on_a_home_follow_its_alias(server, admin):
         assert await code_of(bob, NAME, "blue") == "Security.Forbidden"
 
 
+async def warnings_of(admin, statement):
+    statuses = (await admin.execute_query(statement)).summary.gql_status_objects
+    return [status.status_description for status in statuses if status.is_notification]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "ALTER ALIAS Live SET DATABASE TARGET green",
+        "CREATE OR REPLACE ALIAS Live FOR DATABASE green",
+        "DROP ALIAS Live FOR DATABASE",
+    ],
+)
+async def test_a_switch_names_those_whose_privileges_it_changes(admin, http, command):
+    word = command.split()[0].lower()
+    homed, named, safe = (f"{word}_{kind}" for kind in ("homed", "named", "safe"))
+    await rows(admin, "CREATE OR REPLACE ALIAS live FOR DATABASE blue")
+    await add_user(admin, homed, "MATCH {*} ON GRAPH *")
+    await add_user(admin, named, "ACCESS ON DATABASE blue")
+    await add_user(admin, safe, "ACCESS ON DATABASE *", "TRAVERSE ON GRAPH blue, green")
+    await rows(admin, f"DENY READ {{secret}} ON HOME GRAPH TO {homed}, {safe}")
+    await rows(admin, f"DENY READ {{*}} ON GRAPH * TO {safe}")
+    for user in (homed, safe):
+        await rows(admin, f"ALTER USER {user} SET HOME DATABASE live")
+    await http.post("/v1/keys", json={"name": word, "role": "reader", "databases": ["live"]})
+    assert await warnings_of(admin, "ALTER ALIAS live SET DATABASE PROPERTIES {a: 1}") == []
+    for home in ("blue", "live"):
+        assert await warnings_of(admin, f"ALTER USER {homed} SET HOME DATABASE {home}") == []
+
+    warnings = await warnings_of(admin, command)
+
+    def names(subject, text):
+        return any(text in warning and subject in warning for warning in warnings)
+
+    assert names(homed, "Denials on the home database")
+    assert names(homed, "Grants on the home database")
+    assert names(named, "grants on `blue` that they lack on `green`") == (word != "drop")
+    assert names(word, "API keys") == (word != "drop")
+    assert not names(safe, "")
+    await rows(admin, "DROP ALIAS live IF EXISTS FOR DATABASE")
+    assert await warnings_of(admin, "CREATE ALIAS live FOR DATABASE blue") == []
+    await rows(admin, "DROP ALIAS live FOR DATABASE")
+
+
 async def test_each_command_needs_its_own_privilege(server, admin, http):
     actions = ("CREATE ALIAS", "ALTER ALIAS", "SHOW ALIAS", "DROP DATABASE")
     await add_user(admin, "eve", "ACCESS ON DATABASE *", *(f"{name} ON DBMS" for name in actions))
