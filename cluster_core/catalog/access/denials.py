@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from itertools import product
 from typing import get_args
 
 import msgspec
@@ -22,9 +23,18 @@ from cluster_core.catalog.credentials import (
     ActionRule,
     Rule,
 )
+from cluster_core.common.security.actions import LINEAGES
 from cluster_core.common.security.principals import ALL_DATABASES, DEFAULT_HOME
 
-__all__ = ["Denial", "denials_for_copy", "denials_in", "lost_memberships", "missing_in", "united"]
+__all__ = [
+    "Denial",
+    "denials_for_copy",
+    "denials_in",
+    "exposed_by_old_labels",
+    "lost_memberships",
+    "missing_in",
+    "united",
+]
 
 
 class Denial(msgspec.Struct, array_like=True, frozen=True, order=True):
@@ -65,6 +75,31 @@ def denials_for_copy(accounts: Accounts, source: str, copy: str) -> set[Denial]:
         return denial.rule.database in (source, ALL_DATABASES)
 
     return {denial.on(copy) for denial in denials_in(accounts) if holds(denial)}
+
+
+def exposed_by_old_labels(accounts: Accounts, databases: Iterable[str]) -> dict[str, list[str]]:
+    """Return, by role, those ``databases`` in which a denial hides nodes or values by their label.
+
+    In a copy of the past, such a denial misses the nodes that got the label later. A role that is
+    denied access is not exposed. The type of a relationship never changes.
+    """
+    held, exposed = denials_in(accounts), defaultdict[str, list[str]](list)
+    barred = {
+        (denial.role, denial.rule.database)
+        for denial in held
+        if denial.rule.action in LINEAGES["access"]
+    }
+    for database in databases:
+        roles = {
+            denial.role
+            for denial in denials_for_copy(accounts, database, database)
+            if denial.rule.action in get_args(Action)
+            if denial.rule.of == "nodes" and denial.rule.name
+        }
+        for role in sorted(roles - {ADMIN}):
+            if barred.isdisjoint(product((role, PUBLIC), (database, ALL_DATABASES))):
+                exposed[role].append(database)
+    return exposed
 
 
 def missing_in(accounts: Accounts, denials: Iterable[Denial]) -> list[Denial]:

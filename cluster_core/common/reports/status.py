@@ -16,6 +16,7 @@ from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
     "STANDBY_PIN_PREFIX",
+    "WARNING_PREFIX",
     "BackupJobStatus",
     "BackupStatus",
     "ClusterStatus",
@@ -442,12 +443,17 @@ Obstacle = Literal["damaged", "differs", "waiting"]
 """The states from which an operator can force a restore to continue."""
 
 
+WARNING_PREFIX: Final = "warning: "
+"""Marks a :class:`RestoreNote` in its text, which a job keeps under a leader of any release."""
+
+
 class RestoreNote(msgspec.Struct, frozen=True):
     """A restored definition that may differ from that of the restored moment."""
 
     message: str
+    """It begins with `warning: ` if the command should run before the database opens."""
     command: str | None = None
-    """The shell command that changes it, once the restore is done."""
+    """The shell command that changes it. Except for a warning, run it once the restore is done."""
 
 
 class RestoreStatus(msgspec.Struct, kw_only=True):

@@ -7,11 +7,12 @@ Each note has the command that resolves it. Two states are compared as sets of *
 from __future__ import annotations
 
 import shlex
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.access.denials import Denial
+from cluster_core.catalog.access.denials import Denial, exposed_by_old_labels
 from cluster_core.catalog.access.privilege_forms import Form, forms_of
 from cluster_core.catalog.credentials import (
     BUILT_IN_ROLES,
@@ -23,7 +24,7 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
-from cluster_core.common.reports.status import RestoreNote
+from cluster_core.common.reports.status import WARNING_PREFIX, RestoreNote
 from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.temporal.types import Duration
@@ -42,6 +43,7 @@ __all__ = [
     "of_indexes",
     "of_later",
     "of_level",
+    "of_old_labels",
     "of_revocations",
     "policy_command",
 ]
@@ -144,6 +146,50 @@ def of_denials(
     for user, role in memberships:
         message = f"the user {user} lacks the role {role}, and is not restricted by its denials"
         yield RestoreNote(message, _cypher(f"GRANT ROLE {backticked(role)} TO {backticked(user)}"))
+
+
+def of_old_labels(
+    accounts: Accounts, existing: Accounts, databases: Iterable[str]
+) -> Iterator[RestoreNote]:
+    """Warn of the roles that will read in ``databases`` what a later label has hidden from them.
+
+    ``accounts`` are those after the restore. The command works at once, on the ``existing`` ones.
+    """
+    roles_by_scope: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
+    for role, exposed in sorted(exposed_by_old_labels(accounts, databases).items()):
+        roles_by_scope[tuple(exposed)].append(role)
+    stored, restored = {role.name for role in existing.roles}, accounts.roles_by_name()
+    for scope, roles in roles_by_scope.items():
+        missing = [restored[name] for name in roles if name not in stored]
+        databases_named, roles_named = (", ".join(map(backticked, it)) for it in (scope, roles))
+        statements = [
+            *(
+                f"CREATE ROLE {backticked(role.name)} IF NOT EXISTS"
+                for role in missing
+                if role.name not in BUILT_IN_ROLES
+            ),
+            f"DENY ACCESS ON DATABASE {databases_named} TO {roles_named}",
+            *(command for role in missing for command in _commands_for(role, existing)),
+        ]
+        yield RestoreNote(
+            f"{WARNING_PREFIX}the nodes in {', '.join(scope)} have their earlier labels, "
+            "so these roles can read there what a later label has hidden from them: "
+            f"{', '.join(roles)}. To keep them out until you have set those labels again, run this "
+            "now, and later REVOKE the DENY ACCESS",
+            _cypher("; ".join(statements)),
+        )
+
+
+def _commands_for(role: UserRole, existing: Accounts) -> list[str]:
+    """Give a new or built-in role the privileges of ``role``, its namesake in the backup.
+
+    A role that is created or changed during a restore displaces that namesake, and would otherwise
+    be left without its grants.
+    """
+    name, initial = backticked(role.name), BUILT_IN_ROLES.get(role.name, UserRole(role.name))
+    old, new = (dict.fromkeys(forms_of(it, existing.user_names())) for it in (initial, role))
+    revocations = [form.command(name, undoes=True) for form in old if form not in new]
+    return revocations + [form.command(name) for form in new if form not in old]
 
 
 def of_damage(readable: Span) -> RestoreNote:

@@ -123,7 +123,8 @@ class RestorePlanner:
             await self._require_no_escape(credentials.accounts)
             sources.append(newest)
         denials, of_denials = self._denials_to_add(sources, denials_in, credentials)
-        remarks += of_denials
+        warnings = self._label_warnings(chain.databases(), denials, credentials)
+        remarks = [*warnings, *remarks, *of_denials]
         if credentials.accounts != NO_ACCOUNTS:
             self._credentials.require_accounts()
         for name in chain.databases():
@@ -203,6 +204,14 @@ class RestorePlanner:
         lost = {pair for source in sources for pair in lost_memberships(source, accounts, needed)}
         return tuple(missing), list(notes.of_denials(missing, sorted(lost), accounts))
 
+    def _label_warnings(
+        self, databases: Iterable[str], added: Iterable[Denial], restored: Credentials
+    ) -> list[RestoreNote]:
+        """Return the warnings for a copy of the past. Every backup is one, even the newest."""
+        own = self._own_credentials()
+        accounts = united(restored.overlaid(own).accounts, {*added, *denials_in(restored.accounts)})
+        return list(notes.of_old_labels(accounts, own.accounts, databases))
+
     def _require_rules(self, needed_version: int) -> None:
         require_version(
             self._cluster_version(), needed_version, "a backup with these privileges or aliases"
@@ -251,6 +260,7 @@ class RestorePlanner:
             sources, lambda accounts: denials_for_copy(accounts, archived, name), Credentials()
         )
         job = replace(job, denials=denials, estimated_bytes=_store_bytes(chain))
+        remarks[:0] = self._label_warnings([name], denials, Credentials())
         remarks += _schema_notes(chain, name)
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
         return self._with_notes(self._bounded(job), request, remarks), count
@@ -266,6 +276,8 @@ class RestorePlanner:
             lambda accounts: denials_for_copy(accounts, source, name),
             Credentials(),
         )
+        if is_past:
+            remarks[:0] = self._label_warnings([name], denials, Credentials())
         names = set(map(name_of, indexes))
         remarks += notes.of_expiry(
             (policy for policy in snapshot.expiry if policy[0] in names), name

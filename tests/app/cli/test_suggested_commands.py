@@ -1,6 +1,6 @@
 """Tests that advice and warnings concern the cluster, user and database of the command."""
 
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -91,6 +91,17 @@ def test_a_watch_of_the_cache_succeeds_only_at_its_end(kotoba, respx_mock, monke
     respx_mock.route().respond(json=status | {"cache_percent": 0.0})
     output = kotoba("restore --watch-cache", code)
     assert output.out.startswith("opened") == ("no build" in output.err) == (code == 0)
+
+
+@pytest.mark.parametrize(
+    "line", ["restore /backups", "restore --watch --json", "databases clone shop old"]
+)
+def test_a_warning_is_printed_before_the_wait(kotoba, respx_mock, monkeypatch, line):
+    note = RestoreNote("warning: old labels", "kotoba cypher 'DENY ACCESS'")
+    status = IngestJob(1, cluster="c1", notes=(note,)).status()
+    respx_mock.route().respond(json=msgspec.to_builtins(status))
+    monkeypatch.setattr(restore, "_watched", Mock(side_effect=CommandFailed("interrupted")))
+    assert f"warning: old labels\n  {SAME} cypher 'DENY ACCESS'\n" in kotoba(line, code=1).err
 
 
 def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(kotoba, respx_mock):

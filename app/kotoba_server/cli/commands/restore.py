@@ -12,7 +12,7 @@ import sys
 from typing import Any, Final, Literal, cast, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
-from cluster_core.common.reports.status import Obstacle
+from cluster_core.common.reports.status import WARNING_PREFIX, Obstacle
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.api import Api
@@ -64,6 +64,7 @@ def follow(url: str, status: Status, *, as_json: bool) -> None:
         for key in status["api_keys"]:
             what = key if key.startswith("user ") else f"API key {key}"
             console().print(f"  with the {what}", markup=False)
+    _print_warnings(status)
     _end(_watched(url, status), as_json=as_json)
 
 
@@ -79,6 +80,8 @@ def go_on(
         if status["state"] not in get_args(Obstacle):
             raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
         status = request(url, "POST", f"{PATH}/insist", body={"state": status["state"]})
+    if how != "give_up":
+        _print_warnings(status)
     status = _watched(url, status)
     if how == "watch_cache" and status["state"] == "done" and status["nodes"] is not None:
         _watch_cache(url)
@@ -91,7 +94,20 @@ def go_on(
 
 def show(url: str, *, as_json: bool) -> None:
     """Print the status of the last restore."""
-    _print(request(url, "GET", PATH), as_json=as_json)
+    status = request(url, "GET", PATH)
+    _print(status, as_json=as_json)
+    _print_warnings(status)
+
+
+def _print_warnings(status: Status) -> None:
+    """Print the notes that cannot wait until the database has opened."""
+    for note in (status.get("notes") or ()) if status["state"] != "given_up" else ():
+        if note["message"].startswith(WARNING_PREFIX):
+            warn(f"{note['message'].removeprefix(WARNING_PREFIX)}\n  {_addressed(note['command'])}")
+
+
+def _addressed(command: str) -> str:
+    return cluster_program() + command.removeprefix("kotoba")
 
 
 def _watched(url: str, status: Status) -> Status:
@@ -163,10 +179,11 @@ def _print(status: Status, *, as_json: bool) -> None:
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
     for note in (status.get("notes") or ()) if status["state"] == "done" else ():
+        if note["message"].startswith(WARNING_PREFIX):
+            continue
         console().print(f"note: {note['message']}", style="yellow", markup=False, soft_wrap=True)
         if command := note["command"]:
-            addressed = cluster_program() + command.removeprefix("kotoba")
-            console().print(f"  {addressed}", markup=False, soft_wrap=True)
+            console().print(f"  {_addressed(command)}", markup=False, soft_wrap=True)
     if (percent := status.get("cache_percent")) is not None:
         print(
             f"large scans wait for the column cache, which is {int(percent)} % built; "
