@@ -120,6 +120,8 @@ class RestoreApi(FacadeBase):
             # Only an import waits for the build. That of a restore keeps yielding to clients.
             progress = await database.statements.columns.warm_up(is_awaited=bool(status.initial))
             status.cache_percent = None if progress is None else min(round(100 * progress, 1), 99.0)
+        if status.state == "done" and database.indexes.cache().searches:
+            status.search_percent = database.searches.build_percent(is_awaited=bool(status.initial))
         return status
 
     async def insist_on_restore(self, state: Obstacle) -> RestoreStatus:

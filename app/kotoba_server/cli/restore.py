@@ -62,7 +62,10 @@ def restore(
     ] = False,
     watch_cache: Annotated[
         bool,
-        typer.Option("--watch-cache", help="Watch it, and then this server's column cache build."),
+        typer.Option(
+            "--watch-cache",
+            help="Watch it, and then this server's build of the column cache and search indexes.",
+        ),
     ] = False,
     insist: Annotated[
         bool, typer.Option("--force", help="Continue past the obstacle that it reported.")

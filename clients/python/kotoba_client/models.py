@@ -735,14 +735,18 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     partly_done: float | None = None
     """While checking: the finished fractions of the partitions that ``done`` does not count yet,
     added up. Several are checked at a time, and a large one takes minutes."""
+    search_percent: float | None = None
+    """After a bulk load, restore or clone: the progress of this server's build of the vector and
+    full-text indexes. None if none is being built."""
 
 
 class RestoreNote(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A restored definition that may differ from that of the restored moment."""
 
     message: str
+    """It begins with ``warning: `` if the command should run before the database opens."""
     command: str | None
-    """The shell command that changes it, once the restore is done."""
+    """The shell command that changes it. Except for a warning, run it once the restore is done."""
 
 
 class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -5430,17 +5430,25 @@ export interface components {
              * @description While checking: the finished fractions of the partitions that `done` does not count yet, added up. Several are checked at a time, and a large one takes minutes.
              */
             partly_done?: number | null;
+            /**
+             * Search Percent
+             * @description After a bulk load, restore or clone: the progress of this server's build of the vector and full-text indexes. Null if none is being built.
+             */
+            search_percent?: number | null;
         };
         /**
          * RestoreNote
          * @description A restored definition that may differ from that of the restored moment.
          */
         RestoreNote: {
-            /** Message */
+            /**
+             * Message
+             * @description It begins with `warning: ` if the command should run before the database opens.
+             */
             message: string;
             /**
              * Command
-             * @description The shell command that changes it, once the restore is done.
+             * @description The shell command that changes it. Except for a warning, run it once the restore is done.
              */
             command: string | null;
         };

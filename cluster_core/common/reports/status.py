@@ -510,6 +510,10 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """While checking: the finished fractions of the partitions that `done` does not count yet,
     added up. Several are checked at a time, and a large one takes minutes.
     """
+    search_percent: float | None = None
+    """After a bulk load, restore or clone: the progress of this server's build of the vector and
+    full-text indexes. Null if none is being built.
+    """
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

@@ -26,7 +26,7 @@ from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import WARNING_PREFIX, RestoreNote
 from cluster_core.common.versioning import levels
-from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.graph.model.temporal.types import Duration
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.ingest.point_in_time import Revoked
@@ -45,6 +45,7 @@ __all__ = [
     "of_level",
     "of_old_labels",
     "of_revocations",
+    "of_searches",
     "policy_command",
 ]
 
@@ -82,6 +83,15 @@ def of_building(constraints: Iterable[IndexDefinition], database: str) -> Iterat
 def of_later(indexes: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
     for fact in map(partial(_index_fact, database), indexes):
         yield RestoreNote(f"{fact.subject} is left out, since it was not yet in effect", fact.add)
+
+
+def of_searches(indexes: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
+    if names := sorted(name_of(index) for index in indexes if index.search is not None):
+        yield RestoreNote(
+            f"each server builds the search indexes of the database {database} after it opens, and "
+            f"searches wait for that: {', '.join(names)}. This waits for the build at one server",
+            _cypher("CALL db.awaitIndexes()", database),
+        )
 
 
 def of_expiry(policies: Iterable[tuple[str, int]], database: str) -> Iterator[RestoreNote]:

@@ -284,6 +284,7 @@ class RestorePlanner:
         )
         live = (index for index in current if index.state < IndexState.DROPPING)
         remarks += notes.of_later((index for index in live if name_of(index) not in names), name)
+        remarks += notes.of_searches(indexes, name)
         if is_past and history_at(snapshot, as_of) is None:
             remarks.append(notes.NO_JOURNAL)
         require_room_for(len(indexes), self._config.limits, self._cluster_version())
@@ -447,12 +448,14 @@ def _accounts_around(chain: Chain) -> list[Accounts]:
 def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:
     """``chain`` has the parts of one database, which is restored as ``name``."""
     last = chain.backups[-1]
-    restored = set(map(name_of, indexes_at(last, chain.as_of)))
+    indexes = indexes_at(last, chain.as_of)
+    restored = set(map(name_of, indexes))
     of_expiry = notes.of_expiry((policy for policy in last.expiry if policy[0] in restored), name)
+    remarks = [*of_expiry, *notes.of_searches(indexes, name)]
     if (enclosing := _enclosing(chain)) is None:
-        return [*of_expiry, *notes.of_building(building_at(last, chain.as_of), name)]
+        return [*remarks, *notes.of_building(building_at(last, chain.as_of), name)]
     before, after = (indexes_at(part, part.span.upto) for part in enclosing)
-    return [*of_expiry, *notes.of_indexes(before, after, name, enclosing[1].span)]
+    return [*remarks, *notes.of_indexes(before, after, name, enclosing[1].span)]
 
 
 def _enclosing(chain: Chain) -> tuple[Manifest, Manifest] | None:

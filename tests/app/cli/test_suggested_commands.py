@@ -74,10 +74,13 @@ def test_a_restore_that_leaves_data_open_warns_and_succeeds(
 
 
 @pytest.mark.parametrize("line", ["restore", "restore /backups", "restore --watch"])
-def test_a_restore_names_the_command_that_watches_its_cache(kotoba, respx_mock, monkeypatch, line):
+@pytest.mark.parametrize("field", ["cache_percent", "search_percent"])
+def test_a_restore_names_the_command_that_watches_its_builds(
+    kotoba, respx_mock, monkeypatch, line, field
+):
     monkeypatch.setattr(restore, "_watched", lambda _, status: status)
     status = msgspec.to_builtins(IngestJob(1, cluster="c1", state="done").status())
-    respx_mock.route().respond(json=status | {"cache_percent": 40.5})
+    respx_mock.route().respond(json=status | {field: 40.5})
     assert f"40 % built; {SAME} --database shop restore --watch-cache" in kotoba(line).err
 
 

@@ -10,7 +10,11 @@ from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import GaveUp
 from kotoba_server.importer import progress
 from kotoba_server.importer.loading import cache_progress
-from kotoba_server.importer.loading.cache_progress import START_POLLS_MAX, watch_cache_build
+from kotoba_server.importer.loading.cache_progress import (
+    START_POLLS_MAX,
+    watch_cache_build,
+    watch_search_build,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -48,6 +52,15 @@ async def test_the_wait_ends_quietly_without_a_report(response, capsys):
 
 async def test_a_build_that_never_begins_is_not_awaited():
     assert await polls(*[status(0)] * 99) == 1 + START_POLLS_MAX
+
+
+async def test_search_indexes_are_awaited_although_they_long_report_nothing(capsys):
+    percents = [*[0] * 2 * START_POLLS_MAX, 50, None]
+    responses = [Mock(json=Mock(return_value={"search_percent": it})) for it in percents]
+    api = Mock(request=AsyncMock(side_effect=responses))
+    await watch_search_build(api, progress.Meter(None))
+    assert api.request.call_count == len(percents)
+    assert "search indexes: 50 %" in capsys.readouterr().err
 
 
 async def test_the_time_left_ignores_what_was_built_before_the_watch(monkeypatch, capsys):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from functools import partial
 from typing import Any, Final, Literal, cast, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
@@ -19,7 +20,7 @@ from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.connection.single_request import request
-from kotoba_server.importer.loading.cache_progress import show_cache_build
+from kotoba_server.importer.loading.cache_progress import show_cache_build, show_search_build
 from kotoba_server.importer.loading.disk_space import warning_for_store
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
@@ -38,6 +39,10 @@ _INTERRUPTED: Final = 130
 _PATIENCE_S: Final = 300.0
 _CATALOGUE_S: Final = 120.0
 """A server reads the manifests of all backups in the target before it responds."""
+_BUILDS: Final = {
+    "cache_percent": "large scans wait for the column cache, which is",
+    "search_percent": "searches wait for the vector and full-text indexes, which are",
+}
 
 
 def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> None:
@@ -73,7 +78,8 @@ def go_on(
 ) -> None:
     """Watch, force or abandon the current restore, and wait for its end.
 
-    Scripts start their applications then, so only ``watch_cache`` also waits for the column cache.
+    Scripts start their applications then, so only ``watch_cache`` also waits for the column cache
+    and the search indexes.
     """
     status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
     if how == "insist":
@@ -85,7 +91,7 @@ def go_on(
     status = _watched(url, status)
     if how == "watch_cache" and status["state"] == "done" and status["nodes"] is not None:
         _watch_cache(url)
-        status |= {"cache_percent": None}
+        status |= {"cache_percent": None, "search_percent": None}
     if how == "give_up":
         _print(status, as_json=as_json)
     else:
@@ -141,21 +147,22 @@ def _watched(url: str, status: Status) -> Status:
 
 
 def _watch_cache(url: str) -> None:
-    """Ask only the server at ``url``, since each has a cache of its own."""
+    """Ask only the server at ``url``, since each has a cache and search indexes of its own."""
 
-    async def percent() -> float | None:
+    async def percent(field: str) -> float | None:
         status = await asyncio.to_thread(request, url, "GET", PATH)
-        return cast("float | None", status.get("cache_percent"))
+        return cast("float | None", status.get(field))
 
     try:
         with metered() as meter:
-            if not asyncio.run(show_cache_build(percent, meter)):
+            if not asyncio.run(show_cache_build(partial(percent, "cache_percent"), meter)):
                 raise CommandFailed(
                     f"the column cache's build has not begun; see {cluster_program()} issues"
                 )
-            meter.note("no build of the column cache is pending on this server")
+            asyncio.run(show_search_build(partial(percent, "search_percent"), meter))
+            meter.note("no build of the column cache or a search index is pending on this server")
     except KeyboardInterrupt:
-        why = "interrupted; the database is open, and the column cache's build goes on"
+        why = "interrupted; the database is open, and its builds go on"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 
@@ -184,12 +191,13 @@ def _print(status: Status, *, as_json: bool) -> None:
         console().print(f"note: {note['message']}", style="yellow", markup=False, soft_wrap=True)
         if command := note["command"]:
             console().print(f"  {_addressed(command)}", markup=False, soft_wrap=True)
-    if (percent := status.get("cache_percent")) is not None:
-        print(
-            f"large scans wait for the column cache, which is {int(percent)} % built; "
-            f"{program()} restore --watch-cache shows the time left",
-            file=sys.stderr,
-        )
+    for field, waiting in _BUILDS.items():
+        if (percent := status.get(field)) is not None:
+            print(
+                f"{waiting} {int(percent)} % built; "
+                f"{program()} restore --watch-cache shows the time left",
+                file=sys.stderr,
+            )
 
 
 def _status_line(status: Status) -> str:

@@ -132,6 +132,7 @@ class Restore(ResponseModel):
     estimated_bytes: int | None = None
     cache_percent: float | None = None
     partly_done: float | None = None
+    search_percent: float | None = None
 
 
 EXAMPLES: Final[dict[str, Any]] = {

@@ -44,7 +44,7 @@ from cluster_core.jobs.archive.segments import PAGE_BYTES_MAX, PAGE_ROWS_MAX, pa
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.ledger import Ledger, Place, RowError
-from kotoba_server.importer.loading.cache_progress import watch_cache_build
+from kotoba_server.importer.loading.cache_progress import watch_cache_build, watch_search_build
 from kotoba_server.importer.loading.create_operations import Creations, unknown
 from kotoba_server.importer.loading.key_claims import KeyClaims
 from kotoba_server.importer.loading.loader import Arrived, FileReport, Loader
@@ -191,6 +191,7 @@ class BulkLoad:
         require_done(status)
         self._ledger.finish_bulk_load()
         await watch_cache_build(self._api, self._meter)
+        await watch_search_build(self._api, self._meter)
 
     async def abandon(self) -> None:
         """Return when the cluster is open again: empty, or complete if it is too late for that."""

@@ -178,6 +178,21 @@ class SearchIndexes:
             return Population("failed", 0.0, index.too_large().detail)
         return Population("building", min(round(100 * index.progress, 1), 99.9))
 
+    def build_percent(self, *, is_awaited: bool) -> float | None:
+        """Return the mean progress of all indexes, or None if none is being built.
+
+        A build that ``is_awaited`` stops yielding to clients, as it does for a waiting search.
+        """
+        percents = []
+        for definition in self._table.cache().searches.values():
+            state, percent, _ = self.population(definition)
+            percents.append(percent if state == "building" else 100.0)
+            if state == "building" and is_awaited:
+                self.of(definition).pacing.note_delayed_search()
+        if min(percents, default=100.0) == 100.0:
+            return None
+        return min(round(sum(percents) / len(percents), 1), 99.0)
+
     async def run(self) -> None:
         """Follow the catalog, until cancelled."""
         kept: set[int] | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 
 import pytest
 
@@ -12,6 +13,7 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import Protocols
 from cluster_core.common.types import META_GROUP
 from cluster_core.common.versioning.versions import CLONES
+from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.errors import (
     AlreadyExists,
     HistoryCollected,
@@ -132,6 +134,27 @@ def test_a_clone_of_the_past_names_the_definitions_that_it_lacks(has_journal):
         assert ("current ones" in status.notes[-1].message) != has_journal
         assert not (await site.restored("present")).notes
         assert await site.execute("present", listing) == [["later"]]
+
+    play(0, scenario, config=ONE_PARTITION, nodes=1)
+
+
+@pytest.mark.full
+def test_a_copy_names_its_search_indexes_and_reports_their_build(monkeypatch):
+    async def scenario(world):
+        site = await Site(world).start(shop=1)
+        await site.execute("shop", "CREATE FULLTEXT INDEX words FOR (p:Part) ON EACH [p.of]")
+        await site.back_up()
+        await site.clone("shop", "clone")
+        await site.restore("copy", source_database="shop")
+        for name in ("clone", "copy"):
+            with monkeypatch.context() as unbuilt:
+                unbuilt.setattr(LocalIndex, "valid", lambda _: None)
+                status = await site.restored(name)
+            (note,) = status.notes
+            assert "words" in note.message
+            assert status.search_percent is not None
+            await site.execute(name, shlex.split(note.command)[-1])
+            assert (await site.restored(name)).search_percent is None
 
     play(0, scenario, config=ONE_PARTITION, nodes=1)
 

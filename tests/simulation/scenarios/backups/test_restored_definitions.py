@@ -97,9 +97,11 @@ def test_a_restore_has_the_definitions_of_its_moment_and_suspends_a_dropped_user
     async def scenario(world):
         site, at, expected = await migrated(world)
         await site.restore("copy", source_database="neo4j", as_of=at)
-        assert not (await site.restored("copy")).notes
+        (note,) = (await site.restored("copy")).notes
+        assert "builds the search indexes" in note.message
         assert await execute(site, SCHEMA, "copy") == expected[:2]
         site, notes = await restored(site, as_of=at, with_keys=True)
+        notes = [note for note in notes if "builds the search indexes" not in note.message]
         assert await world.nodes[0].ask(lambda it: it.log_in("app", PASSWORD)) is None
         assert [note.command.split()[2] for note in notes[:-1]] == ["'REVOKE"] * 5
         assert "the user app was dropped later" in notes[-1].message
