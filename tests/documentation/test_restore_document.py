@@ -68,7 +68,7 @@ def fail_over_to_a_standby(shell: Shell) -> None:
 
 def test_one_database_is_backed_up_restored_and_cloned(tmp_path: Path) -> None:
     backup = typed_in(BACKUP)[0].replace("/var/backups/shop", str(tmp_path / "backups"))
-    restores = [it.replace("/var", str(tmp_path)) for it in typed_in(RESTORE)[:3]]
+    deny, *restores = (it.replace("/var", str(tmp_path)) for it in typed_in(RESTORE)[:4])
     options = {"partition_count": 2, "backup_targets": tmp_path / "backups"}
     (tmp_path / "backups").mkdir()
     with LocalCluster(1, options=options) as cluster, Shell(tmp_path, {}) as shell:
@@ -76,12 +76,17 @@ def test_one_database_is_backed_up_restored_and_cloned(tmp_path: Path) -> None:
         shell.do(f"export KOTOBA_URL={cluster.urls[0]}")
         shell.do("kotoba databases create shop && kotoba databases create stock")
         shell.do("kotoba -d shop cypher 'CREATE (:Order)'")
+        shell.do("kotoba cypher 'CREATE ROLE analyst'")
+        shell.do("kotoba cypher 'DENY TRAVERSE ON GRAPH shop NODES Secret TO analyst'")
         shell.do(backup)
         shell.do("before=$(date -u +%FT%T.%3NZ)")
         shell.do("kotoba -d shop cypher 'CREATE (:Order)'")
         shell.do(backup)
         shell.do("kotoba databases drop shop --yes")
-        opened = [re.findall(r"opened with (\d+) node", shell.do(it)) for it in restores]
+        shell.do(deny)
+        outputs = [shell.do(it) for it in restores]
+        assert ["DENY ACCESS ON" in output for output in outputs] == [True, False, False]
+        opened = [re.findall(r"opened with (\d+) node", output) for output in outputs]
         assert opened == [["2"], ["1"], ["2"]]
         assert "large online 16" in " ".join(shell.do("kotoba databases").split())
 
