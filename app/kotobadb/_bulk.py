@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -31,6 +31,7 @@ from kotobadb._tables import EdgeTable, NodeTable, Tables
 __all__ = ["Loaded", "bulk_load"]
 
 _PATIENCE_S: Final = 300.0
+_T = TypeVar("_T")
 
 
 class Loaded(NamedTuple):
@@ -86,10 +87,9 @@ async def _run(
     with TemporaryDirectory() as folder, closing(Ledger(Path(folder, "state"))) as ledger:
         async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting, api_key=api_key) as api:
             bulk = BulkLoad(api, ledger, meter)
-            beginning = asyncio.ensure_future(bulk.begin(again=False))
             try:
                 try:
-                    await asyncio.shield(beginning)
+                    await _uncancelled(bulk.begin(again=False))
                 except CommandFailed as error:
                     if isinstance(error, GaveUp):
                         raise
@@ -99,10 +99,21 @@ async def _run(
                 loaded += [await sender.edges(table) for table in tables.edges]
                 await bulk.finish()
             except BaseException:
-                await asyncio.gather(beginning, return_exceptions=True)
                 await bulk.abandon()
                 raise
     return loaded
+
+
+async def _uncancelled(request: Awaitable[_T]) -> _T:
+    """Delay a cancellation until the request has ended, so that none outlives the load.
+
+    A request that is cancelled while it connects would also leak its socket.
+    """
+    task = asyncio.ensure_future(request)
+    try:
+        return await asyncio.shield(task)
+    finally:
+        await asyncio.gather(task, return_exceptions=True)
 
 
 class _Sender:
@@ -153,7 +164,8 @@ class _Sender:
         if count and (properties := _as_json(batch.key | batch.properties)) is not None:
             named = tuple(Names("", column) for column in names)
             rows = ColumnBatch(batch.positions, named, [labels] * count, properties)
-            arrived = await self._bulk.carry(file, f"{self._ledger.import_id}:{file}", [rows])
+            key = f"{self._ledger.import_id}:{file}"
+            arrived = await _uncancelled(self._bulk.carry(file, key, [rows]))
             counts = Counts(count, arrived.created)
             self._ledger.chunks.finish(file, batch.start, counts, arrived.nodes, [], arrived.total)
             left = {error.line for error in arrived.errors}
