@@ -3,8 +3,9 @@
 ``to_pandas`` turns dates into timestamps, offsets into UTC, integers among floats into floats, and
 hours of a duration into days. It notes what it changed in the frame's ``attrs``, and a frame that
 is loaded or passed as a parameter is converted back. The notes are keyed by value, so they hold
-after rows are filtered, sorted or edited. They are one JSON string, because pandas copies ``attrs``
-in every operation, and writes them to Parquet.
+after rows are filtered, sorted or edited. An integer is also keyed by its row, since a computed
+float may equal it by chance. The notes are one JSON string, because pandas copies ``attrs`` in
+every operation, and writes them to Parquet.
 """
 
 from __future__ import annotations
@@ -42,9 +43,9 @@ class ColumnNote(msgspec.Struct, omit_defaults=True):
     usual: str = ""
     """The form of all other values."""
     by_value: dict[int, str] = {}
-    """Keyed by the number, or by its nanoseconds."""
+    """Keyed by nanoseconds."""
     by_row: dict[int, tuple[int, str]] = {}
-    """The value and form in rows that differ from an earlier row with an equal value."""
+    """The value and form of integers, and of times whose form is not the first of their value."""
 
     def restore(self, values: list[Any], rows: Iterable[Any]) -> list[Any]:
         """Return the Cypher values of converted cells. ``rows`` has their index labels."""
@@ -98,6 +99,9 @@ def _note(values: Sequence[Any], dtype: Any, position: int) -> ColumnNote:
         ((note.usual, _),) = Counter(filter(None, forms)).most_common(1)
     if all(form == note.usual for form in filter(None, forms)):
         return note if note.usual else ColumnNote("other", note.dtype, position)
+    if note.kind == "number":
+        note.by_row = {row: (value, "int") for row, value in enumerate(values) if forms[row]}
+        return note
     first: dict[int, str] = {}
     for row, (value, form) in enumerate(zip(values, forms, strict=True)):
         number = _number(note.kind, value)

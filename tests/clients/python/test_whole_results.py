@@ -173,6 +173,11 @@ class TestRoundTrips:
         assert (row["due"].kind, repr(row["new"])) == ("localdatetime", "1.0")
         assert row["fixed"].text.endswith("[Europe/Paris]")
 
+    def test_a_computed_float_stays_a_float(self, db) -> None:
+        frame = db.cypher("UNWIND [1, 2.5, 4] AS p RETURN p").to_pandas()
+        frame["p"] = frame.p * 2 + 2
+        assert repr(db.cypher("RETURN $p", {"p": frame.p}).value()) == "[4.0, 7.0, 10.0]"
+
     def test_a_date_key_finds_its_node_again(self, db) -> None:
         db.load_nodes(pd.DataFrame({"day": [date(2024, 1, 1)]}), "Day", key="day")
         frame = db.find_nodes("Day").to_pandas()[["day"]]
