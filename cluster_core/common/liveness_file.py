@@ -51,7 +51,9 @@ class LivenessFile:
             with open(NAME, "xb", opener=self._opener) as file:
                 file.write(self._content(0))
         except FileExistsError:
-            raise
+            if os.access(".", os.W_OK, dir_fd=folder):  # else a stale file could not be removed
+                raise
+            return
         except OSError:
             return
         self._thread = Thread(target=self._count, name="liveness file", daemon=True)

@@ -1,5 +1,6 @@
 """Tests the lock of a data folder on a mount that shares no locks."""
 
+import errno
 import subprocess
 import sys
 import time
@@ -76,3 +77,17 @@ def test_a_store_that_was_taken_for_abandoned_accepts_no_write(tmp_path, monkeyp
         with pytest.raises(StorageFailed, match="another server has opened"):
             engine.write(batch)
     assert (tmp_path / liveness_file.NAME).read_bytes() == b"of the successor"
+
+
+def test_a_stale_file_on_a_read_only_disk_is_not_taken_for_a_server(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EROFS, "Read-only file system")
+
+    (tmp_path / liveness_file.NAME).write_bytes(b"")
+    with monkeypatch.context() as patch:
+        patch.setattr(liveness_file, "WATCH_S", 0.05)
+        patch.setattr(liveness_file.Path, "unlink", refuse)
+        patch.setattr(liveness_file.os, "access", lambda *_, **__: False)
+        lock = FolderLock(tmp_path)
+    assert not lock.is_lost
+    lock.release()
