@@ -162,8 +162,8 @@ class Lifecycle:
         self._reopening: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
-        self._stop_deadline: float | None = None
         """The stop of a composition, which must finish before the store is closed."""
+        self._stop_deadline: float | None = None
         self._was_full = False
         """True if this process reported a full disk and has reopened its store since."""
         self._surroundings = surroundings

@@ -17,7 +17,6 @@ from kotoba_server.cli.commands.views import table
 __all__ = ["literal", "print_answer", "quoted_name"]
 
 _PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
-"""A longer line is cut to the part around the error."""
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 _MEASURES: Final = {
     "estimated_rows": "estimated",
