@@ -33,7 +33,10 @@ class Batch(NamedTuple):
     """The rows of a range that have passed the checks, by column, and the failures of the rest."""
 
     start: int
+    offsets: Sequence[int]
+    """The places of the rows in the order of the load, in which ``start`` is the first."""
     positions: Sequence[int]
+    """The places of the rows in the frame."""
     ends: Sequence[list[str]]
     """For edges: the CIDs of the sources and of the targets."""
     key: dict[str, list[Any]]
@@ -106,10 +109,11 @@ def batches_of(
     *,
     ends: Sequence[End] = (),
     key: Sequence[str] | None = None,
+    size: int | None = None,
 ) -> Iterator[Batch]:
     """Yield the rows in ``order``. With a ``key``, they are upserts: only one may have each key."""
     frame, order = (frame, range(len(frame))) if order is None else (frame.take(order), order)
-    size, first_rows = _rows_per_batch(frame), dict[Hashable, int]()
+    size, first_rows = size or _rows_per_batch(frame), dict[Hashable, int]()
     for start in range(0, len(frame), size):
         positions, columns = order[start : start + size], frame.columns(start, start + size)
         reasons: dict[int, str] = {}
@@ -119,7 +123,8 @@ def batches_of(
             _check_keys(positions, cids, keys, first_rows, reasons)
         used = {*keys, *(end.column for end in ends)}
         properties = {name: values for name, values in columns.items() if name not in used}
-        yield _without(reasons, Batch(start, positions, cids, keys, properties, []))
+        offsets = range(start, start + len(positions))
+        yield _without(reasons, Batch(start, offsets, positions, cids, keys, properties, []))
 
 
 def _rows_per_batch(frame: Frame) -> int:
@@ -169,6 +174,7 @@ def _without(reasons: dict[int, str], batch: Batch) -> Batch:
         return batch
     return Batch(
         batch.start,
+        kept(batch.offsets),
         kept(batch.positions),
         list(map(kept, batch.ends)),
         {name: kept(values) for name, values in batch.key.items()},

@@ -52,7 +52,9 @@ class EdgeRows(NamedTuple):
                 f"{ends} CREATE (a)-[:{label} {columns.map(batch.properties)}]->(b)"
             )
         merge = f"MERGE (a)-[r:{label} {columns.map(batch.key)}]->(b)"
-        return columns.body(f"{ends} {merge} {columns.set('r', batch.properties)}")
+        clauses = f"{ends} {merge} {columns.set('r', batch.properties)}"
+        # A row with two edges must not make up for a row without its ends.
+        return columns.body(clauses, "count(*) = $count AND count(DISTINCT i) = $count")
 
     def operation(self, batch: Batch, index: int) -> Operation:
         source, target = (cids[index] for cids in batch.ends)
@@ -82,9 +84,9 @@ class _Columns:
     def _pairs(self, columns: Mapping[str, list[Any]], form: str) -> Iterator[str]:
         return (form.format(_quoted(name), self.value(values)) for name, values in columns.items())
 
-    def body(self, clauses: str) -> dict[str, Any]:
+    def body(self, clauses: str, check: str = "count(*) = $count") -> dict[str, Any]:
         """The division fails unless each row has written exactly one node or edge."""
-        guard = "WITH count(*) AS written RETURN 1 / toInteger(written = $count)"
+        guard = f"WITH {check} AS is_whole RETURN 1 / toInteger(is_whole)"
         statement = f"UNWIND range(0, $count - 1) AS i {clauses} {guard}"
         return {"statement": statement, "parameters": self._parameters}
 

@@ -7,9 +7,10 @@ the outcome of the statement is unknown. Upserts need no key.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import aclosing, suppress
-from typing import Final
+from itertools import chain, groupby
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -24,7 +25,7 @@ from kotoba_client.row_batches import Batch
 from kotoba_client.row_operations import EdgeRows, NodeRows
 from kotoba_client.values import to_json
 
-__all__ = ["AsyncBatchWriter"]
+__all__ = ["OPERATIONS_MAX", "REQUESTS_IN_FLIGHT", "AsyncBatchWriter"]
 
 OPERATIONS_MAX: Final = 1_000
 REQUESTS_IN_FLIGHT: Final = 4
@@ -33,26 +34,42 @@ _Lines = dict[int, bytes]
 """The encoded operation of each row of one request."""
 
 
+class _Part(NamedTuple):
+    start: int
+    """The offset in the load at which its range begins."""
+    lines: _Lines
+
+
 class AsyncBatchWriter:
     """Adds the outcome of each batch to ``result``."""
 
     def __init__(
-        self, connection: AsyncConnection, rows: NodeRows | EdgeRows, timeout_s: float
+        self,
+        connection: AsyncConnection,
+        rows: NodeRows | EdgeRows,
+        key_prefix: str,
+        timeout_s: float,
     ) -> None:
         self.result: Final = LoadResult()
-        self._connection, self._rows, self._timeout_s = connection, rows, timeout_s
+        self._connection, self._rows = connection, rows
+        self._key_prefix, self._timeout_s = key_prefix, timeout_s
 
-    async def write(self, batch: Batch, key: str | None) -> None:
+    async def write(self, batch: Batch) -> None:
         self.result.failures += batch.failures
         try:
-            if not batch.positions or await self._as_statement(batch, key):
+            if not batch.positions or await self._as_statement(batch):
                 return
             failure = None
         except ProblemError as error:
             failure = error
-        await self._as_operations(batch, key, failure)
+        await self._as_operations(batch, failure)
 
-    async def _as_statement(self, batch: Batch, key: str | None) -> bool:
+    async def write_operations(self, batch: Batch) -> None:
+        """Write a batch for which no statement is ever tried."""
+        self.result.failures += batch.failures
+        await self._send_ranges(self._ranges(batch))
+
+    async def _as_statement(self, batch: Batch) -> bool:
         """Return False if the batch has no such form."""
         body = b""
         with suppress(TypeError, ValueError):
@@ -63,7 +80,7 @@ class AsyncBatchWriter:
             method="POST",
             path="/v1/cypher",
             body=body,
-            idempotency_key=key,
+            idempotency_key=self._key(batch.start),
             repeatable=True,
             everywhere=True,
             open_ended=True,
@@ -75,53 +92,73 @@ class AsyncBatchWriter:
         self.result.updated += len(batch.positions) - created
         return True
 
-    async def _as_operations(
-        self, batch: Batch, key: str | None, failure: ProblemError | None
-    ) -> None:
-        async def send(lines: _Lines, own_key: str | None) -> list[tuple[int, Outcome]]:
-            content = b"\n".join(lines.values())
-            outcomes = await write_batch(self._connection, content, self._timeout_s, own_key)
-            for outcome in outcomes:
-                if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
-                    raise outcome
-            return list(zip(lines, outcomes, strict=True))
-
-        async def send_part(lines: _Lines) -> list[tuple[int, Outcome]]:
-            return await send(lines, key and f"{key}-{next(iter(lines))}")
-
-        parts = self._parts(batch)
-        if (first := next(parts, None)) is None:
+    async def _as_operations(self, batch: Batch, failure: ProblemError | None) -> None:
+        """Write the first part alone, under the key of the statement, and then the others."""
+        ranges = filter(None, self._ranges(batch))
+        if (parts := next(ranges, None)) is None:
             return
+        (_, first), *others = parts
+        key = self._key(batch.start)
         try:
-            outcomes = await send(first, key)
+            await self._send(first, key)
         except IdempotencyKeyReused:
             if failure is None or isinstance(failure, IdempotencyKeyReused):
                 raise
             if isinstance(failure, RetryError | Internal) or not failure.code:  # it may be written
                 raise failure from None
-            outcomes = await send_part(first)  # the key holds the error of the statement
-        async with aclosing(in_order(send_part, each(parts), REQUESTS_IN_FLIGHT)) as written:
-            outcomes += [outcome async for outcome in written]
-        for position, outcome in outcomes:
+            await self._send(first, f"{key}-rows")  # the key holds the error of the statement
+        await self._send_ranges(chain([others], ranges))
+
+    async def _send_ranges(self, ranges: Iterable[list[_Part]]) -> None:
+        async def send_range(parts: list[_Part]) -> list[tuple[int, Outcome]]:
+            outcomes = []
+            for start, lines in parts:  # in turn, so that a refusal stops the later ones
+                outcomes += await self._outcomes(lines, self._key(start))
+            return outcomes
+
+        async with aclosing(in_order(send_range, each(ranges), REQUESTS_IN_FLIGHT)) as written:
+            async for position, outcome in written:
+                self._count(position, outcome)
+
+    async def _send(self, lines: _Lines, key: str | None) -> None:
+        for position, outcome in await self._outcomes(lines, key):
             self._count(position, outcome)
 
-    def _parts(self, batch: Batch) -> Iterator[_Lines]:
-        lines, size = _Lines(), 0
-        for index, position in enumerate(batch.positions):
+    async def _outcomes(self, lines: _Lines, key: str | None) -> list[tuple[int, Outcome]]:
+        content = b"\n".join(lines.values())
+        outcomes = await write_batch(self._connection, content, self._timeout_s, key)
+        for outcome in outcomes:
+            if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
+                raise outcome
+        return list(zip(lines, outcomes, strict=True))
+
+    def _key(self, start: int) -> str | None:
+        return None if self._rows.is_upsert else f"{self._key_prefix}-{start}"
+
+    def _ranges(self, batch: Batch) -> Iterator[list[_Part]]:
+        """Cut the batch into fixed ranges. Failed rows count, so they move no row to another."""
+        rows = enumerate(batch.offsets)
+        for number, group in groupby(rows, lambda row: (row[1] - batch.start) // OPERATIONS_MAX):
+            yield list(self._parts(batch, batch.start + number * OPERATIONS_MAX, group))
+
+    def _parts(self, batch: Batch, start: int, rows: Iterable[tuple[int, int]]) -> Iterator[_Part]:
+        """Encode a range as one request, or as several if it is too large."""
+        lines, size, end = _Lines(), 0, start
+        for index, offset in rows:
             try:
                 line = to_json(self._rows.operation(batch, index))
                 if len(line) > BATCH_BYTES:
                     raise ValueError(f"the row is larger than {BATCH_BYTES >> 20} MiB")
             except (TypeError, ValueError) as error:
-                self.result.failures.append(RowFailure(position, str(error)))
+                self.result.failures.append(RowFailure(batch.positions[index], str(error)))
                 continue
-            if size + len(line) > BATCH_BYTES or len(lines) == OPERATIONS_MAX:
-                yield lines
-                lines, size = {}, 0
-            lines[position] = line
-            size += len(line) + 1
+            if lines and size + len(line) > BATCH_BYTES:
+                yield _Part(start, lines)
+                lines, size, start = {}, 0, end
+            lines[batch.positions[index]] = line
+            size, end = size + len(line) + 1, offset + 1
         if lines:
-            yield lines
+            yield _Part(start, lines)
 
     def _count(self, position: int, outcome: Outcome) -> None:
         if isinstance(outcome, ProblemError):

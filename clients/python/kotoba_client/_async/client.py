@@ -17,7 +17,7 @@ from kotoba_client.array_values import Frame
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
 from kotoba_client.progress import Progress, reporting
-from kotoba_client.row_batches import NodeKey, batches_of, by_column, require_columns
+from kotoba_client.row_batches import NodeKey, require_columns
 from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["AsyncClient"]
@@ -68,10 +68,10 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         if key:
             await ensure_unique_index(self, labels[0], key, self._timeout_s)
             await warn_of_replaced_dates(self, frame, labels[0], key)
-        rows, batches = NodeRows(labels, bool(key)), batches_of(frame, key=key or None)
+        rows = NodeRows(labels, bool(key))
         with reporting(progress, f"{':'.join(labels)} nodes".lstrip(), len(frame)) as report:
             return await load(
-                self._connection, batches, rows, report, idempotency_key, self._timeout_s
+                self._connection, frame, rows, report, idempotency_key, self._timeout_s, key=key
             )
 
     async def load_edges(
@@ -104,11 +104,16 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         if upsert or key:
             await warn_of_replaced_dates(self, frame, label, key, edges=True)
         rows = EdgeRows(label, is_upsert=upsert or bool(key))
-        order = by_column(frame, source) if len(frame) else None  # a batch then reads fewer nodes
-        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
         with reporting(progress, f"{label} edges", len(frame)) as report:
             return await load(
-                self._connection, batches, rows, report, idempotency_key, self._timeout_s
+                self._connection,
+                frame,
+                rows,
+                report,
+                idempotency_key,
+                self._timeout_s,
+                key=key,
+                ends=ends,
             )
 
 

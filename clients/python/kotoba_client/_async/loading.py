@@ -3,6 +3,10 @@
 A batch of creations covers a fixed range of rows, and its idempotency key is that of the load plus
 the start of that range. So a repeated load replays a batch or is refused, and never writes a row
 twice.
+
+Clients of 0.8.0 send the same ranges in another form: as operations, in the order of the frame. A
+key that this client did not make may be that of such a load, so its load is sent in that form too.
+Either client can then finish what the other began.
 """
 
 from __future__ import annotations
@@ -14,7 +18,7 @@ from hashlib import sha256
 from time import monotonic
 from typing import Any, Final, Protocol
 
-from kotoba_client._async.batch_writes import AsyncBatchWriter
+from kotoba_client._async.batch_writes import OPERATIONS_MAX, REQUESTS_IN_FLIGHT, AsyncBatchWriter
 from kotoba_client._async.connection import AsyncConnection
 from kotoba_client._async.world import sleep
 from kotoba_client.array_values import Frame
@@ -23,13 +27,14 @@ from kotoba_client.errors import IdempotencyKeyReused, InvalidRequest, KotobaErr
 from kotoba_client.load_results import LoadIncomplete, LoadResult
 from kotoba_client.models import Index, Node
 from kotoba_client.routing import new_key
-from kotoba_client.row_batches import Batch, End, NodeKey, comparable
+from kotoba_client.row_batches import End, NodeKey, batches_of, by_column, comparable
 from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["ensure_unique_index", "find_ends", "load"]
 
 LOOKUP_KEYS: Final = 1_000
 POLL_S: Final = 0.1
+OWN_KEY_PREFIX: Final = "kotoba-columns-"
 
 
 class _Client(Protocol):
@@ -43,23 +48,34 @@ class _Client(Protocol):
 
 async def load(
     connection: AsyncConnection,
-    batches: Iterable[Batch],
+    frame: Frame,
     rows: NodeRows | EdgeRows,
     report: Callable[[int], object],
     idempotency_key: str | None,
     timeout_s: float,
+    *,
+    key: Sequence[str],
+    ends: Sequence[End] = (),
 ) -> LoadResult:
     """Write all rows, and ``report`` their number. Raises LoadIncomplete at the end if some failed.
 
     One batch is written at a time. Concurrent statements would wait for each other's locks.
     """
-    load_key = idempotency_key or new_key()
+    load_key = idempotency_key or f"{OWN_KEY_PREFIX}{new_key()}"
     prefix = sha256(load_key.encode()).hexdigest()[:32]
-    writer = AsyncBatchWriter(connection, rows, timeout_s)
+    writer = AsyncBatchWriter(connection, rows, prefix, timeout_s)
+    if rows.is_upsert or load_key.startswith(OWN_KEY_PREFIX):
+        # A batch of edges with the same sources reads fewer nodes.
+        order = by_column(frame, ends[0].column) if ends and len(frame) else None
+        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
+        write = writer.write
+    else:
+        batches = batches_of(frame, ends=ends, size=OPERATIONS_MAX * REQUESTS_IN_FLIGHT)
+        write = writer.write_operations
     result = writer.result
     try:
         for batch in batches:
-            await writer.write(batch, None if rows.is_upsert else f"{prefix}-{batch.start}")
+            await write(batch)
             report(result.created + result.updated + len(result.failures))
     except IdempotencyKeyReused:
         raise

@@ -9,9 +9,10 @@ the outcome of the statement is unknown. Upserts need no key.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
-from typing import Final
+from itertools import chain, groupby
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -26,7 +27,7 @@ from kotoba_client.row_batches import Batch
 from kotoba_client.row_operations import EdgeRows, NodeRows
 from kotoba_client.values import to_json
 
-__all__ = ["BatchWriter"]
+__all__ = ["OPERATIONS_MAX", "REQUESTS_IN_FLIGHT", "BatchWriter"]
 
 OPERATIONS_MAX: Final = 1_000
 REQUESTS_IN_FLIGHT: Final = 4
@@ -35,24 +36,42 @@ _Lines = dict[int, bytes]
 """The encoded operation of each row of one request."""
 
 
+class _Part(NamedTuple):
+    start: int
+    """The offset in the load at which its range begins."""
+    lines: _Lines
+
+
 class BatchWriter:
     """Adds the outcome of each batch to ``result``."""
 
-    def __init__(self, connection: Connection, rows: NodeRows | EdgeRows, timeout_s: float) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        rows: NodeRows | EdgeRows,
+        key_prefix: str,
+        timeout_s: float,
+    ) -> None:
         self.result: Final = LoadResult()
-        self._connection, self._rows, self._timeout_s = connection, rows, timeout_s
+        self._connection, self._rows = connection, rows
+        self._key_prefix, self._timeout_s = key_prefix, timeout_s
 
-    def write(self, batch: Batch, key: str | None) -> None:
+    def write(self, batch: Batch) -> None:
         self.result.failures += batch.failures
         try:
-            if not batch.positions or self._as_statement(batch, key):
+            if not batch.positions or self._as_statement(batch):
                 return
             failure = None
         except ProblemError as error:
             failure = error
-        self._as_operations(batch, key, failure)
+        self._as_operations(batch, failure)
 
-    def _as_statement(self, batch: Batch, key: str | None) -> bool:
+    def write_operations(self, batch: Batch) -> None:
+        """Write a batch for which no statement is ever tried."""
+        self.result.failures += batch.failures
+        self._send_ranges(self._ranges(batch))
+
+    def _as_statement(self, batch: Batch) -> bool:
         """Return False if the batch has no such form."""
         body = b""
         with suppress(TypeError, ValueError):
@@ -63,7 +82,7 @@ class BatchWriter:
             method="POST",
             path="/v1/cypher",
             body=body,
-            idempotency_key=key,
+            idempotency_key=self._key(batch.start),
             repeatable=True,
             everywhere=True,
             open_ended=True,
@@ -75,51 +94,73 @@ class BatchWriter:
         self.result.updated += len(batch.positions) - created
         return True
 
-    def _as_operations(self, batch: Batch, key: str | None, failure: ProblemError | None) -> None:
-        def send(lines: _Lines, own_key: str | None) -> list[tuple[int, Outcome]]:
-            content = b"\n".join(lines.values())
-            outcomes = write_batch(self._connection, content, self._timeout_s, own_key)
-            for outcome in outcomes:
-                if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
-                    raise outcome
-            return list(zip(lines, outcomes, strict=True))
-
-        def send_part(lines: _Lines) -> list[tuple[int, Outcome]]:
-            return send(lines, key and f"{key}-{next(iter(lines))}")
-
-        parts = self._parts(batch)
-        if (first := next(parts, None)) is None:
+    def _as_operations(self, batch: Batch, failure: ProblemError | None) -> None:
+        """Write the first part alone, under the key of the statement, and then the others."""
+        ranges = filter(None, self._ranges(batch))
+        if (parts := next(ranges, None)) is None:
             return
+        (_, first), *others = parts
+        key = self._key(batch.start)
         try:
-            outcomes = send(first, key)
+            self._send(first, key)
         except IdempotencyKeyReused:
             if failure is None or isinstance(failure, IdempotencyKeyReused):
                 raise
             if isinstance(failure, RetryError | Internal) or not failure.code:  # it may be written
                 raise failure from None
-            outcomes = send_part(first)  # the key holds the error of the statement
-        with closing(in_order(send_part, each(parts), REQUESTS_IN_FLIGHT)) as written:
-            outcomes += list(written)
-        for position, outcome in outcomes:
+            self._send(first, f"{key}-rows")  # the key holds the error of the statement
+        self._send_ranges(chain([others], ranges))
+
+    def _send_ranges(self, ranges: Iterable[list[_Part]]) -> None:
+        def send_range(parts: list[_Part]) -> list[tuple[int, Outcome]]:
+            outcomes = []
+            for start, lines in parts:  # in turn, so that a refusal stops the later ones
+                outcomes += self._outcomes(lines, self._key(start))
+            return outcomes
+
+        with closing(in_order(send_range, each(ranges), REQUESTS_IN_FLIGHT)) as written:
+            for position, outcome in written:
+                self._count(position, outcome)
+
+    def _send(self, lines: _Lines, key: str | None) -> None:
+        for position, outcome in self._outcomes(lines, key):
             self._count(position, outcome)
 
-    def _parts(self, batch: Batch) -> Iterator[_Lines]:
-        lines, size = _Lines(), 0
-        for index, position in enumerate(batch.positions):
+    def _outcomes(self, lines: _Lines, key: str | None) -> list[tuple[int, Outcome]]:
+        content = b"\n".join(lines.values())
+        outcomes = write_batch(self._connection, content, self._timeout_s, key)
+        for outcome in outcomes:
+            if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
+                raise outcome
+        return list(zip(lines, outcomes, strict=True))
+
+    def _key(self, start: int) -> str | None:
+        return None if self._rows.is_upsert else f"{self._key_prefix}-{start}"
+
+    def _ranges(self, batch: Batch) -> Iterator[list[_Part]]:
+        """Cut the batch into fixed ranges. Failed rows count, so they move no row to another."""
+        rows = enumerate(batch.offsets)
+        for number, group in groupby(rows, lambda row: (row[1] - batch.start) // OPERATIONS_MAX):
+            yield list(self._parts(batch, batch.start + number * OPERATIONS_MAX, group))
+
+    def _parts(self, batch: Batch, start: int, rows: Iterable[tuple[int, int]]) -> Iterator[_Part]:
+        """Encode a range as one request, or as several if it is too large."""
+        lines, size, end = _Lines(), 0, start
+        for index, offset in rows:
             try:
                 line = to_json(self._rows.operation(batch, index))
                 if len(line) > BATCH_BYTES:
                     raise ValueError(f"the row is larger than {BATCH_BYTES >> 20} MiB")
             except (TypeError, ValueError) as error:
-                self.result.failures.append(RowFailure(position, str(error)))
+                self.result.failures.append(RowFailure(batch.positions[index], str(error)))
                 continue
-            if size + len(line) > BATCH_BYTES or len(lines) == OPERATIONS_MAX:
-                yield lines
-                lines, size = {}, 0
-            lines[position] = line
-            size += len(line) + 1
+            if lines and size + len(line) > BATCH_BYTES:
+                yield _Part(start, lines)
+                lines, size, start = {}, 0, end
+            lines[batch.positions[index]] = line
+            size, end = size + len(line) + 1, offset + 1
         if lines:
-            yield lines
+            yield _Part(start, lines)
 
     def _count(self, position: int, outcome: Outcome) -> None:
         if isinstance(outcome, ProblemError):

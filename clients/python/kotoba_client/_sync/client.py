@@ -19,7 +19,7 @@ from kotoba_client.array_values import Frame
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
 from kotoba_client.progress import Progress, reporting
-from kotoba_client.row_batches import NodeKey, batches_of, by_column, require_columns
+from kotoba_client.row_batches import NodeKey, require_columns
 from kotoba_client.row_operations import EdgeRows, NodeRows
 
 __all__ = ["Client"]
@@ -70,9 +70,11 @@ class Client(Statements, Reads, Writes, Administration):
         if key:
             ensure_unique_index(self, labels[0], key, self._timeout_s)
             warn_of_replaced_dates(self, frame, labels[0], key)
-        rows, batches = NodeRows(labels, bool(key)), batches_of(frame, key=key or None)
+        rows = NodeRows(labels, bool(key))
         with reporting(progress, f"{':'.join(labels)} nodes".lstrip(), len(frame)) as report:
-            return load(self._connection, batches, rows, report, idempotency_key, self._timeout_s)
+            return load(
+                self._connection, frame, rows, report, idempotency_key, self._timeout_s, key=key
+            )
 
     def load_edges(
         self,
@@ -104,10 +106,17 @@ class Client(Statements, Reads, Writes, Administration):
         if upsert or key:
             warn_of_replaced_dates(self, frame, label, key, edges=True)
         rows = EdgeRows(label, is_upsert=upsert or bool(key))
-        order = by_column(frame, source) if len(frame) else None  # a batch then reads fewer nodes
-        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
         with reporting(progress, f"{label} edges", len(frame)) as report:
-            return load(self._connection, batches, rows, report, idempotency_key, self._timeout_s)
+            return load(
+                self._connection,
+                frame,
+                rows,
+                report,
+                idempotency_key,
+                self._timeout_s,
+                key=key,
+                ends=ends,
+            )
 
 
 def _node_key(key: NodeKey | None) -> NodeKey | None:
