@@ -232,6 +232,47 @@ def test_a_short_row_may_begin_like_a_comment(tmp_path):
     ]
 
 
+@pytest.mark.parametrize("delimiter", " ,\t;")
+@pytest.mark.parametrize(
+    ("above", "row"),
+    [
+        ("#stop~minutes", "1~5"),
+        ("# stop~minutes", "a~b"),
+        ("# Stops of the town\n#\n#stop~minutes\n", "1~5"),
+        ("%stop~minutes", "1~5"),
+        ("#stop_a~stop_b", "oslo~lund"),
+        ("#person~town", "Ada~Oslo"),
+        ("#id~title", "a~b"),
+    ],
+)
+def test_a_commented_header_is_no_row_below_a_given_one(tmp_path, above, row, delimiter):
+    content = f"{above}\n{row}\n{row}\n".replace("~", delimiter)
+    given = {"node_header": "x,y", "delimiter": delimiter}
+    ((source, rows),) = planned(tmp_path, {"a.txt": content}, ["a.txt"], **given)
+    assert [list(one.properties.values()) for one in rows] == [row.split("~")] * 2
+    assert any("--comment none" in note for note in source.notes)
+
+
+@pytest.mark.parametrize("first", ["#1,2", "#ff0000,7", "#python,often"])
+def test_a_row_that_begins_like_a_comment_is_kept_with_a_note(tmp_path, first):
+    files = {"a.csv": f"{first}\nada,once\n"}
+    ((source, rows),) = planned(tmp_path, files, ["a.csv"], node_header="x,y")
+    assert len(rows) == 2
+    assert "line 1 is a row; if it is a header, add --skip-lines 1" in source.notes
+
+
+def test_a_quoted_header_is_skipped_if_commented_and_otherwise_noted(tmp_path):
+    files = {"a.csv": '"#id","title"\n"stop","km"\n1,5\n'}
+    ((source, rows),) = planned(tmp_path, files, ["a.csv"], node_header="x,y")
+    assert [row.line for row in rows] == [2, 3]
+    assert "line 2 is a row; if it is a header, add --skip-lines 2" in source.notes
+
+
+def test_the_refusal_of_a_first_row_names_the_commented_header(tmp_path):
+    with pytest.raises(CommandFailed, match="--skip-lines 0 if line 1 is the header"):
+        planned(tmp_path, {"e.txt": "#stop_a stop_b km\n1 2 5\n2 3 7\n"}, edges=["R=e.txt"])
+
+
 def test_a_given_header_finds_the_delimiter_of_short_rows(tmp_path):
     found = read(tmp_path, "b1\ta,b,c\nb2\td\n", node_header="id,tags,note", pad_short_rows=True)
     assert found == [{"id": "b1", "tags": "a,b,c"}, {"id": "b2", "tags": "d"}]

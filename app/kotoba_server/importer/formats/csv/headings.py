@@ -10,17 +10,21 @@ from kotoba_server.importer.formats.csv.records import Record
 from kotoba_server.importer.model.notations import NULL_MARKERS
 
 __all__ = [
+    "COMMENT_MARK",
     "NO_UNIT",
     "declares_roles",
     "filled",
     "has_known_name",
+    "is_commented_header",
     "is_spaced",
     "is_surely_header",
     "is_units_row",
     "looks_like_data",
+    "names_numbers",
     "title_count",
 ]
 
+COMMENT_MARK: Final = re.compile(r"#+|%+|//")
 NO_UNIT: Final = ("", "-")
 """The cells of a row of units that are above columns without one."""
 _ROLE: Final = re.compile(r"(?i).*:(ID|START_ID|END_ID|LABEL|TYPE)\b.*|~(id|label|from|to)")
@@ -123,6 +127,55 @@ def _names_rows(comment: Record, below: Sequence[Record]) -> bool:
         for name, cell in zip(first.fields, one.fields, strict=False)
     )
     return looks_like_data(first.fields, rows) or (is_attached and not heads_numbers)
+
+
+def is_commented_header(record: Record, below: Sequence[Record], given: Sequence[str]) -> bool:
+    """Test whether a line such as ``#from to km`` names the columns. ``#ff0000,red`` is a row."""
+    mark = COMMENT_MARK.match(record.fields[0])
+    assert mark is not None
+    names = [field.strip() for field in record.fields]
+    names[0] = names[0].removeprefix(mark[0]).strip()
+    if names == [""]:
+        return len(given) > 1
+    rows = [one.fields for one in below if len(one.fields) == len(names)]
+    is_apart = record.text.startswith(f"{mark[0]} ")
+    if is_apart and not any(one.text.startswith(f"{mark[0]} ") for one in below):
+        return not names[0] or not any(map(_NUMBER_OR_DATE.fullmatch, names))
+    if not all(names) or any(map(_NUMBER_OR_DATE.fullmatch, names)):
+        return False
+    columns = [
+        [text for row in rows if (text := row[place].strip())] for place in range(len(names))
+    ]
+    if any(not set(names).isdisjoint(column) for column in columns):
+        return False
+    if any(map(_heads_numbers, names, columns)):
+        return True
+    if any(COMMENT_MARK.match(one.text) for one in below):
+        return names == list(given)
+    is_known = has_known_name(names) or not set(names).isdisjoint(given)
+    return is_known or _differs_from_rows(names, columns)
+
+
+def names_numbers(record: Record, below: Sequence[Record]) -> bool:
+    """Test whether a record has no number, but a word above a column of numbers."""
+    rows = [one.fields for one in below if len(one.fields) == len(record.fields)]
+    has_numbers = any(map(_NUMBER_OR_DATE.fullmatch, record.fields))
+    return not has_numbers and any(map(_heads_numbers, record.fields, zip(*rows, strict=True)))
+
+
+def _heads_numbers(name: str, column: Sequence[str]) -> bool:
+    is_word = name not in NULL_MARKERS and not re.fullmatch(r"(?i)[a-f\d]+", name)
+    return is_word and bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
+
+
+def _differs_from_rows(names: Sequence[str], columns: Sequence[Sequence[str]]) -> bool:
+    """Test for a pair such as ``stop_a`` and ``stop_b``, or for lower case above capitals."""
+    stems = {name[:-1] for name in names[:2]}
+    values = [text for column in columns for text in column]
+    if len(names) > 1 and len(stems) == 1 and len(stem := stems.pop()) > 2:
+        return not any(text.startswith(stem) for text in values)
+    is_lower = all(name[0].islower() for name in names)
+    return len(names) > 1 and is_lower and bool(values) and not any(map(str.islower, values))
 
 
 def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:

@@ -16,12 +16,15 @@ from typing import Final
 
 from cluster_core.files.errors import Unreadable
 from kotoba_server.importer.formats.csv.headings import (
+    COMMENT_MARK,
     filled,
     has_known_name,
+    is_commented_header,
     is_spaced,
     is_surely_header,
     is_units_row,
     looks_like_data,
+    names_numbers,
     title_count,
 )
 from kotoba_server.importer.formats.csv.records import (
@@ -94,6 +97,9 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     rows = _records("".join(head[before:]), dialect, before, len(header))
     _check_quotes(rows, notes)
     comment = _comment(source, [*head[skipped:before][:-1]], rows, len(header), notes)
+    if source.header is not None and options.skip_lines is None and options.comment is None:
+        count = _commented_count(rows, header, comment, notes)
+        before, rows = rows[count - 1].line if count else before, rows[count:]
     has_units = options.skip_lines is None and bool(rows) and is_units_row(rows[0].fields, rows[1:])
     if has_units:
         notes.append(f"skipped the units in line {rows[0].line} (--skip-lines keeps them)")
@@ -327,10 +333,13 @@ def _header(
             notes.append("no header, so the columns are source and target (--edge-header)")
             return None, ["source", "target"]
         names = "source,target" if source.kind == "edges" else "id,name"
+        above = records[titles - 1] if titles else top
+        is_above = COMMENT_MARK.match(above.text) and len(above.fields) == len(header)
+        line = above.line if is_above else top.line
         raise Unreadable(
             f"line {top.line} looks like data, not like a header: {top.text.strip()[:60]!r}; name "
             f"the columns, as in --{source.kind[:-1]}-header {names}, or give --skip-lines "
-            f"{top.line - 1} if it is the header"
+            f"{line - 1} if {'it' if line == top.line else f'line {line}'} is the header"
         )
     if len(header) == 1 and not source.columns:
         _check_only_column(source, dialect, header[0])
@@ -376,6 +385,37 @@ def _padded(header: list[str], rows: Sequence[Record]) -> list[str]:
     if any(filled(one.fields[len(header) :]) for one in rows if len(one.fields) == width):
         return header
     return header + [""] * (width - len(header))
+
+
+def _commented_count(
+    rows: Sequence[Record], header: Sequence[str], comment: str, notes: list[str]
+) -> int:
+    """Count the first records, up to the last that is a commented header in the shape of a row."""
+    data = [
+        (place, one)
+        for place, one in enumerate(rows)
+        if filled(one.fields) and not (comment and one.text.startswith(comment))
+    ]
+    count = 0
+    for index, (place, one) in enumerate(data):
+        below = [record for _, record in data[index + 1 :]]
+        is_marked = bool(one.fields and COMMENT_MARK.match(one.fields[0]))
+        if (
+            not is_marked
+            or "\n" in one.text.rstrip()
+            or not is_commented_header(one, below, header)
+        ):
+            is_alone = is_marked and not any(COMMENT_MARK.match(record.text) for record in below)
+            is_repeated = [field.strip() for field in one.fields] == list(header)
+            if below and not is_repeated and (is_alone or names_numbers(one, below)):
+                notes.append(
+                    f"line {one.line} is a row; if it is a header, add --skip-lines {one.line}"
+                )
+            break
+        count = place + 1
+    if count:
+        notes.append(f"skipped the comment in line {rows[count - 1].line} (--comment none)")
+    return count
 
 
 def _comment(
