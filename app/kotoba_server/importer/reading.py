@@ -15,6 +15,7 @@ from typing import Final
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
 from kotoba_server.importer.formats import module_of
+from kotoba_server.importer.formats.json.mixed import part_of
 from kotoba_server.importer.model.content import (
     Batch,
     Cells,
@@ -23,7 +24,7 @@ from kotoba_server.importer.model.content import (
     Table,
 )
 from kotoba_server.importer.model.headers import columns_of
-from kotoba_server.importer.model.row_builders import DocumentRows, TableRows
+from kotoba_server.importer.model.row_builders import DocumentRows, TableRows, checked_for_nesting
 from kotoba_server.importer.model.rows import Row, Rows
 from kotoba_server.importer.model.sources import BadSource, Source
 
@@ -36,7 +37,7 @@ _BUFFER_BYTES: Final = 16 << 10
 def content_of(source: Source) -> Iterator[Content]:
     """Open the file as its format reads it, before any conversion. Raises BadSource."""
     with _naming(source), _opened(source) as raw:
-        yield module_of(source).read(source, raw)
+        yield _content(source, raw)
 
 
 def holds_both(source: Source) -> bool:
@@ -50,6 +51,13 @@ def check_header(source: Source) -> None:
     """Raise BadSource if reading would fail at the start of the file."""
     with closing(Reading(source)) as reading:
         next(iter(reading), None)
+
+
+def _content(source: Source, raw: Stream) -> Content:
+    content: Content = module_of(source).read(source, raw)
+    if source.mixed is not None and isinstance(content, Documents):
+        return part_of(source, source.mixed, content)
+    return content
 
 
 def _opened(source: Source) -> Stream:
@@ -110,7 +118,7 @@ class Reading:
 
     def _read(self) -> Iterator[Batch]:
         with _naming(self._source):
-            yield from self._converted(module_of(self._source).read(self._source, self._raw))
+            yield from self._converted(_content(self._source, self._raw))
 
     def _converted(self, content: Content) -> Iterator[Batch]:
         source = self._source
@@ -121,9 +129,10 @@ class Reading:
         elif isinstance(content, Documents):
             build = DocumentRows(source)
             for line, value, end in content.documents:
-                yield Batch([build.row(line, value)], [end])
+                yield Batch([checked_for_nesting(source, build.row(line, value))], [end])
         else:
-            yield from content.batches
+            for rows, ends in content.batches:
+                yield Batch([checked_for_nesting(source, row) for row in rows], ends)
 
 
 def _extend(chunk: list[Rows], more: Rows) -> None:

@@ -44,8 +44,9 @@ def test_a_dry_run_lists_unreadable_rows_and_escapes_control_characters(tmp_path
 @pytest.mark.parametrize(
     ("entry", "why"),
     [
-        ({"home": {"city": "Ash"}}, "properties.home: an object must be"),
-        ({"grid": [[1]]}, "properties.grid.0: a list in a list"),
+        ({"home": {"city": "Ash"}}, "home is nested"),
+        ({"grid": [[1]]}, "grid is nested"),
+        ({"link": {"/": 1}}, "properties.link: an object must be"),
         ({"born": {"/": {"date": "1984-13-01"}}}, "properties.born: invalid temporal value"),
         ({"a\0": 1}, "contains a NUL character"),
     ],

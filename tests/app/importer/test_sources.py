@@ -215,7 +215,7 @@ def test_keys_of_flat_json_objects_become_columns(tmp_path: Path) -> None:
         ('{":LABEL": {"a": 1}}', ":LABEL: neither a string nor a list of strings"),
         ('{"id:ID": [1]}', "id: neither a string nor a number"),
         ('{"id:ID": true}', "id: neither a string nor a number"),
-        ('{"a": NaN}', "no JSON: "),
+        ('{"a": nan}', "no JSON: "),
         ('{"a": 1e400}', "no JSON: "),
         ('{"a": "\\ud800"}', "no JSON: "),
         ('{"a": ' + "[" * 1010 + "]" * 1010 + "}", "lists or objects are nested too deeply"),

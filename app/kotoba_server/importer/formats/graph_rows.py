@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any
 
 from cluster_core.files.errors import Unreadable
 from kotoba_server.importer.formats.typed_cells import for_column
 from kotoba_server.importer.model.columns import BadValue, Role, value_of
 from kotoba_server.importer.model.headers import column_of
+from kotoba_server.importer.model.nested_values import json_text
+from kotoba_server.importer.model.role_names import RECORD_KINDS, RESERVED_TYPES, type_word, word_of
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["TYPE_PROPERTIES", "GraphRows"]
-
-TYPE_PROPERTIES: Final = ("label", "type")
-"""The type of an edge that has none, unless the command gives one."""
+__all__ = ["GraphRows"]
 
 
 class GraphRows:
@@ -53,9 +52,7 @@ class GraphRows:
         except BadValue as error:
             return BadRow(line, str(error))
         label = next(filter(None, (*more, label, *self._source.labels)), "")
-        for name in TYPE_PROPERTIES:
-            if not label and isinstance(properties.get(name), str):
-                label = properties.pop(name)
+        label = label or self._pop_type(properties)
         if not label:
             why = f"the {self._format} edge has no type; add --edges TYPE={self._source.path}"
             if not self._has_edges:
@@ -63,6 +60,23 @@ class GraphRows:
             return BadRow(line, why)
         self._has_edges = True
         return EdgeRow(line, ("", start), ("", end), label, properties)
+
+    def _pop_type(self, properties: dict[str, Any]) -> str:
+        """Remove and return the property that is named like a type, if there is one."""
+        is_kind = str(properties.get("type")).casefold() in RECORD_KINDS
+        name = self._type_name(properties) if is_kind else None
+        if name and (self._source.mixed is not None or word_of(name) == "relationtype"):
+            return str(properties.pop(name))
+        for name in RESERVED_TYPES:
+            if isinstance(properties.get(name), str) and (label := properties.pop(name)):
+                return str(label)
+        return str(properties.pop(name)) if (name := self._type_name(properties)) else ""
+
+    def _type_name(self, properties: dict[str, Any]) -> str | None:
+        texts = (name for name in reversed(properties) if isinstance(properties[name], str))
+        names = {word_of(name): name for name in texts if properties[name]}
+        values = {word: [properties[name]] for word, name in names.items()}
+        return names.get(type_word(values, is_mixed=self._source.mixed is not None) or "")
 
     def _apply_mappings(
         self, given: dict[str, Any], role: Role
@@ -81,7 +95,9 @@ class GraphRows:
                     if column.name is None or column.role == "ignore":
                         continue
                     target = column.name
-                    converted = value_of(column, for_column(column, value), delimiter)
+                    if isinstance(value, list) and column.kind == "string" and not column.is_list:
+                        converted = json_text(value)
+                    converted = value_of(column, for_column(column, converted), delimiter)
                 if target in properties:
                     raise BadValue(f"two values are the property {target!r}")
             except BadValue as error:

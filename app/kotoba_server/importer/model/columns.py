@@ -29,6 +29,7 @@ from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
 from kotoba_server.connection.json_input import BadJson, read_json
 from kotoba_server.importer.model.bracketed_lists import bracketed_items
+from kotoba_server.importer.model.nested_values import is_nested, json_text
 from kotoba_server.importer.model.notations import (
     BOOLEANS,
     NULL_MARKERS,
@@ -368,7 +369,8 @@ _NEVER_BRACKETED: Final = _TRIMMED - {"point"}
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
     """Convert a field to the JSON of a property value, or None if it is empty. Raises BadValue.
 
-    Text is converted to the column's type; other JSON values stay as they are.
+    Text is converted to the column's type. Other JSON values stay as they are, except that the
+    type string turns a nested one into its JSON text.
     """
     if field is EMPTY_STRING and column.kind == "string" and not column.is_list:
         return ""
@@ -409,7 +411,7 @@ def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequ
 
 def _scalar(column: Column, field: Any) -> Any:
     if (kind := column.kind) is None or not isinstance(field, str):
-        return field
+        return json_text(field) if kind == "string" and is_nested(field) else field
     if kind not in _TRIMMED:
         return _CONVERSIONS[kind](field)
     text = field.strip()

@@ -65,6 +65,8 @@ class Graph(NamedTuple):
 
     batches: Iterator[Batch]
     notes: Sequence[str] = ()
+    keys: Iterator[str] | None = None
+    """The keys that can be mapped, if not just the properties. It consumes ``batches``."""
 
 
 Content = Table | Documents | Graph

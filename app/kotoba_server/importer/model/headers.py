@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -48,12 +48,10 @@ def column_of(source: Source, text: str, key: str | None = None) -> Column:
     return column
 
 
-def declared_ids(source: Source) -> dict[str, bool]:
+def declared_ids(columns: Mapping[str, str]) -> dict[str, bool]:
     """Return True for the columns that ``--map`` makes the ID, and False for ``--map id=id``."""
-    is_id = {name: parse_column(spec).role == "id" for name, spec in source.columns.items()}
-    return {
-        name: is_id[name] for name, spec in source.columns.items() if is_id[name] or spec == name
-    }
+    is_id = {name: parse_column(spec).role == "id" for name, spec in columns.items()}
+    return {name: is_id[name] for name, spec in columns.items() if is_id[name] or spec == name}
 
 
 def _declared(source: Source, text: str, key: str) -> Column:

@@ -6,9 +6,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from kotoba_server.importer.model.columns import BadValue, Column, Role, value_of, values_of
+from kotoba_server.importer.model.columns import (
+    BadValue,
+    Column,
+    Role,
+    name_in,
+    value_of,
+    values_of,
+)
 from kotoba_server.importer.model.content import Cells
 from kotoba_server.importer.model.headers import HEADER_OF, column_of
+from kotoba_server.importer.model.nested_values import is_nested
 from kotoba_server.importer.model.rows import (
     BadRow,
     ColumnBatch,
@@ -21,9 +29,10 @@ from kotoba_server.importer.model.rows import (
 )
 from kotoba_server.importer.model.sources import BadSource, Source
 
-__all__ = ["DocumentRows", "TableRows", "flat_fields"]
+__all__ = ["DocumentRows", "TableRows", "checked_for_nesting", "flat_fields", "nested_properties"]
 
 _NO_NAME: Final = "has a value in a column without a name"
+_CONTAINERS: Final = frozenset({dict, list})
 
 
 class TableRows:
@@ -123,6 +132,8 @@ class DocumentRows:
         source = self._source
         if not document.keys() <= _EXPORTED_KEYS[source.kind] or not _is_entity(document):
             return None
+        if source.columns and nested_properties(document):
+            return None
         get, properties = document.get, document["properties"]
         if type(cid := get("cid")) is not str:
             return None
@@ -136,6 +147,9 @@ class DocumentRows:
     def _entity(self, line: int, document: dict[str, Any], fields: list[tuple[Column, Any]]) -> Row:
         """Build a row from an object with ``properties``. ``fields`` are the keys beside them."""
         source, properties = self._source, document["properties"]
+        if mapped := source.columns.keys() & nested_properties(document):
+            fields += ((self._of(name), properties[name]) for name in sorted(mapped))
+            properties = {name: value for name, value in properties.items() if name not in mapped}
         roles = {column.role for column, _ in fields}
         for key, column in _ENTITY_COLUMNS[source.kind]:
             if column.role not in roles and document.get(key) is not None:
@@ -184,6 +198,31 @@ def flat_fields(source: Source, document: Any) -> dict[str, Any]:
     parts = _EDGE_KEYS if "source_cid" in document else _NODE_KEYS
     metadata = _METADATA if "cid" in document else ()
     return {k: value for k, value in document.items() if k not in parts and k not in metadata}
+
+
+def nested_properties(document: Any) -> list[str]:
+    """Return the keys of an entity's ``properties`` that need ``--map``, which skips the others."""
+    if not isinstance(document, dict) or not _is_entity(document):
+        return []
+    return [name for name, value in document["properties"].items() if is_nested(value)]
+
+
+def checked_for_nesting(source: Source, row: Row) -> Row:
+    """Fail a row that has a nested value. An empty object is a missing value."""
+    if isinstance(row, BadRow) or _CONTAINERS.isdisjoint(map(type, row.properties.values())):
+        return row
+    for name, value in list(row.properties.items()):
+        if value == {}:
+            del row.properties[name]
+        elif is_nested(value):
+            renamed = (key for key, spec in source.columns.items() if name in (spec, name_in(spec)))
+            key = next(renamed, name)
+            why = (
+                f"{key} is nested, which no property can be; --map '{key}={name}:string' keeps it "
+                f"as JSON text, and --map '{key}=:IGNORE' skips it"
+            )
+            return BadRow(row.line, why, row.key if isinstance(row, NodeRow) else None)
+    return row
 
 
 def _is_dump_envelope(document: dict[str, Any]) -> bool:

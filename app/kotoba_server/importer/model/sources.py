@@ -7,13 +7,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import orjson
 
 from kotoba_server.importer.model.columns import Column
 
-__all__ = ["BadSource", "Kind", "ReadOptions", "Source"]
+__all__ = ["BadSource", "Kind", "Mixed", "ReadOptions", "References", "Source"]
 
 Kind = Literal["nodes", "edges"]
 
@@ -53,6 +53,24 @@ class ReadOptions:
         return {one.name: value for one, value in values if value != one.default}
 
 
+class References(NamedTuple):
+    """How the edges of a JSON graph refer to its nodes."""
+
+    ends: tuple[str, str] | None
+    """The keys of the start and the end, if any were found."""
+    id_key: str | None
+    """The key of the nodes. None means their positions."""
+
+
+class Mixed(NamedTuple):
+    """How to read JSON objects of which some are nodes, and some edges."""
+
+    ends: tuple[str, str]
+    """The keys that make an object an edge."""
+    references: References | None
+    """None if the keys declare their roles, as the columns of a typed header do."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
     """An input file and its read options.
@@ -74,7 +92,7 @@ class Source:
     """The header of a CSV file that has none."""
     columns: Mapping[str, str] = field(default_factory=dict)
     kept_wrappers: frozenset[str] = frozenset()
-    """The keys of the JSON objects that are read as one column instead of being unwrapped."""
+    """The JSON keys that are read as one column, instead of being unwrapped or giving labels."""
     delimiter: str = ","
     detects_delimiter: bool = False
     """If true, ``delimiter`` is only what the file's name suggests."""
@@ -90,6 +108,7 @@ class Source:
     """If true, the ids come from a plain column, and a row whose id is taken is still written."""
     has_nodes_elsewhere: bool = False
     """True unless ``--nodes`` names this file."""
+    mixed: Mixed | None = None
     notes: tuple[str, ...] = ()
     """Detected settings, as phrases for the user."""
     hints: tuple[str, ...] = ()

@@ -14,8 +14,9 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from kotoba_server.importer.model.headers import column_of
+from kotoba_server.importer.model.role_names import word_of
 from kotoba_server.importer.model.sources import BadSource, Source
-from kotoba_server.importer.planning.plain_headers import named_ends, word_of
+from kotoba_server.importer.planning.plain_headers import named_ends
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
 __all__ = ["with_document_handles"]

@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 
 from kotoba_server.importer.model.columns import Column, name_in
 from kotoba_server.importer.model.headers import HEADER_OF, column_of
+from kotoba_server.importer.model.role_names import END_NAMES, word_of
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.options import ImportOptions
-from kotoba_server.importer.planning.plain_headers import END_NAMES, nouns_of, word_of
+from kotoba_server.importer.planning.plain_headers import nouns_of
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
 __all__ = ["with_end_spaces"]

@@ -26,7 +26,13 @@ from kotoba_server.importer.model.notations import (
 )
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.codes import Fractions, is_code_column, lost_code
-from kotoba_server.importer.planning.samples import Field, Sample, cell_batches, cells_of
+from kotoba_server.importer.planning.samples import (
+    Field,
+    Sample,
+    cell_batches,
+    cells_of,
+    plain_properties,
+)
 from kotoba_server.importer.reading import content_of
 
 __all__ = ["with_shared_types"]
@@ -167,7 +173,7 @@ def _date_kind(iso: str) -> str:
 def _with_types(source: Source, sample: Sample, fractions: defaultdict[str, Fractions]) -> Source:
     """Add inferred types and notations to a table's columns. Raises BadSource if one is unclear."""
     if not sample.lines:
-        return source
+        return replace(source, hints=tuple(_text_cell_hints(source, sample)))
     surveys = _surveys(source, sample)
     for survey in surveys:
         survey.fractions = fractions[survey.sampled.key]
@@ -380,15 +386,18 @@ def _decimal_warnings(surveys: Sequence[_Survey]) -> list[str]:
 
 
 def _text_cell_hints(source: Source, sample: Sample) -> list[str]:
-    """Point out the columns of a workbook whose numbers or dates are stored as text."""
+    """Point out the text that could be converted, in a format whose values have types.
+
+    JSON has no dates, and text in a workbook is often an accident. Other quoted numbers are
+    presumably meant so, unless ``--infer-types`` is given.
+    """
     hints = []
-    for one in sample.fields if source.format == "spreadsheet" else ():
-        column = column_of(source, one.text, one.key)
-        is_text = all(cell is None or isinstance(cell, str) for cell in one.cells)
-        if is_text and column.role == "property" and column.kind is None:
+    wants_all = source.format == "spreadsheet" or source.options.infer_types
+    for one, column in () if sample.is_text else plain_properties(source, sample):
+        if column.kind is None and all(cell is None or isinstance(cell, str) for cell in one.cells):
             survey = _Survey(one, column, infers=True)
-            survey.add(one.cells, sample.lines, source.list_delimiter)
-            if survey.kind is not None:
+            survey.add(one.cells, range(len(one.cells)), source.list_delimiter)
+            if survey.kind is not None and (wants_all or survey.kind in _DATED):
                 spec = f"{one.text}={column.name}:{survey.kind}"
                 hints.append(f"{column.name} is stored as text; --map '{spec}' converts it")
     return hints

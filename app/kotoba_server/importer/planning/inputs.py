@@ -32,8 +32,10 @@ from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.arango import with_document_handles
 from kotoba_server.importer.planning.end_kinds import with_end_spaces
 from kotoba_server.importer.planning.inference import with_shared_types
+from kotoba_server.importer.planning.mixed_files import with_mixed_files
 from kotoba_server.importer.planning.paths import Match, matches
 from kotoba_server.importer.planning.plain_headers import with_roles
+from kotoba_server.importer.planning.role_notes import with_role_notes
 from kotoba_server.importer.planning.samples import field_names, sample_of
 from kotoba_server.importer.planning.string_lists import with_bracketed_lists
 from kotoba_server.importer.reading import content_of, holds_both
@@ -67,6 +69,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
         ]
         sources = with_document_handles(sources, samples)
         sources = with_roles(sources, samples, has_foreign_keys=bool(options.foreign_keys))
+        sources = with_role_notes(sources, samples, has_foreign_keys=bool(options.foreign_keys))
         sources = with_end_spaces(sources, samples, options)
         sources = list(map(with_bracketed_lists, sources, samples))
         return with_shared_types(sources, samples)
@@ -287,14 +290,14 @@ def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping])
 
     A mapped ``metadata`` or ``properties`` is one. ``data`` and ``attributes`` may hold a column
     of their own name, so they are kept only to be ignored, and only if a mapping would otherwise
-    match nothing.
+    match nothing. The same condition applies to the list ``labels`` of a graph's nodes.
     """
 
     def keeping(*wrappers: str) -> list[Source]:
-        return [
-            replace(source, kept_wrappers=frozenset(source.columns.keys() & wrappers))
-            for source in sources
-        ]
+        kept = (frozenset(source.columns.keys() & wrappers) for source in sources)
+        return with_mixed_files(
+            [replace(source, kept_wrappers=own) for source, own in zip(sources, kept, strict=True)]
+        )
 
     usual = keeping("metadata", "properties")
     try:
@@ -306,7 +309,8 @@ def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping])
                 _require_matches(mappings, lifted)
                 return usual
         ignored = {one.column for one in mappings if parse_column(one.spec).role == "ignore"}
-        if (whole := keeping("metadata", "properties", *ignored & {"data", "attributes"})) == usual:
+        whole = keeping("metadata", "properties", "labels", *ignored & {"data", "attributes"})
+        if whole == usual:
             raise
         _require_matches(mappings, whole)
         return whole

@@ -21,42 +21,20 @@ from typing import Final, NamedTuple
 from kotoba_server.importer.model.columns import Column, Role
 from kotoba_server.importer.model.headers import column_of
 from kotoba_server.importer.model.notations import NULL_MARKERS
+from kotoba_server.importer.model.role_names import (
+    END_PAIRS,
+    ID_WORDS,
+    RARE_END_PAIRS,
+    Pair,
+    end_pairs,
+    type_word,
+    word_of,
+)
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
-__all__ = ["END_NAMES", "named_ends", "nouns_of", "with_roles", "word_of"]
+__all__ = ["named_ends", "nouns_of", "with_roles"]
 
-_IDS: Final = ("id", "nodeid", "vertexid")
-_ENDS: Final = (
-    ("source", "target"),
-    ("from", "to"),
-    ("src", "dst"),
-    ("src", "dest"),
-    ("src", "tgt"),
-    ("src", "trg"),
-    ("source", "destination"),
-    ("source", "dest"),
-    ("origin", "destination"),
-    ("start", "end"),
-    ("node1", "node2"),
-    ("subject", "object"),
-    ("head", "tail"),
-)
-END_NAMES: Final = frozenset(chain.from_iterable(_ENDS))
-_END_SUFFIXES: Final = ("id", "nodeid", "node", "")
-_TYPES: Final = (
-    "relationshiptype",
-    "reltype",
-    "edgetype",
-    "relationship",
-    "relation",
-    "predicate",
-    "type",
-    "label",
-)
-_DIRECTIONS: Final = frozenset({"directed", "undirected", "mixed"})
-"""The values of Gephi's ``Type`` column."""
-_LABELS: Final = re.compile(r"[^\W\d]\w*(?:;\w+)*")
 _YEAR: Final = re.compile(r"(1[5-9]|20)\d\d(\.0)?")
 _NUMBER_OR_TIME: Final = re.compile(r"-?\d[\d.,:/TZAPM +-]*$|.*\b(1[5-9]|20)\d\d\b")
 _DATE_OR_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./]\d{4}|\d\d?:\d\d")
@@ -89,10 +67,13 @@ class _File:
     def having(self, role: Role) -> list[_Plain]:
         return [one for one in self.columns if one.column.role == role]
 
+    @property
+    def by_word(self) -> dict[str, _Plain]:
+        return {one.word: one for one in reversed(self.having("property"))}
+
     def named(self, *words: str) -> _Plain | None:
         """Return the property column with the first of ``words`` that is a name."""
-        found = {one.word: one for one in reversed(self.having("property"))}
-        return next((found[word] for word in words if word in found), None)
+        return next(filter(None, map(self.by_word.get, words)), None)
 
     @property
     def has_plain_id(self) -> bool:
@@ -129,7 +110,6 @@ def with_roles(
     edges = [file for file in files if file.source.kind == "edges"]
     for file in nodes:
         _find_id(file)
-        _find_labels(file)
     if not edges:
         _drop_repeating_ids(nodes)
     nodes = [file for file in nodes if file.id is not None]
@@ -156,10 +136,6 @@ def with_roles(
         )
         for file in files
     ]
-
-
-def word_of(name: str) -> str:
-    return re.sub(r"[\W_]", "", name.casefold())
 
 
 def nouns_of(source: Source) -> list[str]:
@@ -211,7 +187,7 @@ def _find_id(file: _File) -> None:
     if declared := file.having("id"):
         file.id, file.space = declared[0], declared[0].column.space
         return
-    found = file.named(*_IDS, *(f"{noun}id" for noun in nouns_of(file.source)))
+    found = file.named(*ID_WORDS, *(f"{noun}id" for noun in nouns_of(file.source)))
     if found is None or found.column.is_list:
         return
     name = found.field.text.strip()
@@ -220,19 +196,6 @@ def _find_id(file: _File) -> None:
     if any(isinstance(cell, (bool, list, dict)) for cell in found.field.cells):
         return
     file.id = found
-
-
-def _find_labels(file: _File) -> None:
-    """Point out a column that may hold labels. It may as well hold captions or classes."""
-    found = file.named("labels", "label")
-    if found is None or file.source.labels or file.having("label"):
-        return
-    cells = [cell for cell in found.field.cells if cell]
-    texts = [";".join(map(str, cell)) if isinstance(cell, list) else cell for cell in cells]
-    if not texts or not all(isinstance(text, str) and _LABELS.fullmatch(text) for text in texts):
-        return
-    text = found.field.text
-    file.notes.append(f"{text} is a property; if it holds labels, add --map '{text}=:LABEL'")
 
 
 def _drop_repeating_ids(nodes: Sequence[_File]) -> None:
@@ -377,7 +340,7 @@ def _best_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
             f"the ends {start} and {end} look like a period "
             "(--map COLUMN=:START_ID and --map COLUMN=:END_ID choose others)"
         )
-    return first
+    return first or next(_named_pairs(file, RARE_END_PAIRS), ())
 
 
 def _is_range(pair: Sequence[_Plain], rivals: Sequence[_Plain], nodes: Sequence[_File]) -> bool:
@@ -396,14 +359,9 @@ def _has_ids(column: _Plain, nodes: Sequence[_File]) -> bool:
     return not names.isdisjoint(_all_ids(nodes))
 
 
-def _named_pairs(file: _File) -> Iterator[Sequence[_Plain]]:
+def _named_pairs(file: _File, pairs: Sequence[Pair] = END_PAIRS) -> Iterator[Sequence[_Plain]]:
     starts, ends = file.having("start"), file.having("end")
-    for suffix in _END_SUFFIXES:
-        for first, second in _ENDS:
-            start = starts[0] if starts else file.named(first + suffix)
-            end = ends[0] if ends else file.named(second + suffix)
-            if start and end:
-                yield start, end
+    return end_pairs(file.by_word, pairs, next(iter(starts), None), next(iter(ends), None))
 
 
 def _referring_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
@@ -420,7 +378,7 @@ def _referring_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
 def _referred_to(plain: _Plain, nodes: Sequence[_File]) -> list[_File]:
     """Find the nodes that a column such as ``Person.id``, ``person1Id`` or ``isbn`` names."""
     word = re.sub(r"\d?id\d?$", "id", plain.word)
-    if word in _IDS:
+    if word in ID_WORDS:
         return []
     called = _called(word.removesuffix("id"), nodes) if word.endswith("id") else []
     return called or [file for file in nodes if word and file.id and file.id.word == word]
@@ -471,11 +429,10 @@ def _space_with(end: _End, nodes: Sequence[_File], spaces: Collection[str]) -> s
 def _find_type(file: _File) -> None:
     if file.source.labels or file.having("type"):
         return
-    for found in filter(None, map(file.named, _TYPES)):
-        values = {value.casefold() for value in found.values}
-        if not values or not values <= _DIRECTIONS:
-            file.implied[found.field.key] = Column("type")
-            return
+    columns = file.by_word
+    values = {word: column.values for word, column in columns.items()}
+    if word := type_word(values, is_mixed=file.source.mixed is not None):
+        file.implied[columns[word].field.key] = Column("type")
 
 
 def _require_type(file: _File, sources: Sequence[Source]) -> None:

@@ -3,21 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Any, Final
 
+from cluster_core.files.errors import Unreadable
+from kotoba_server.importer.model.columns import Column, parse_column
 from kotoba_server.importer.model.content import Cells, Documents, Graph, Table
-from kotoba_server.importer.model.headers import declared_ids, position_key
-from kotoba_server.importer.model.row_builders import flat_fields
-from kotoba_server.importer.model.rows import BadRow
-from kotoba_server.importer.model.sources import Source
-from kotoba_server.importer.reading import Reading, content_of
+from kotoba_server.importer.model.headers import column_of, position_key
+from kotoba_server.importer.model.row_builders import flat_fields, nested_properties
+from kotoba_server.importer.model.rows import BadRow, NodeRow
+from kotoba_server.importer.model.sources import BadSource, Source
+from kotoba_server.importer.reading import content_of
 
-__all__ = ["Field", "Sample", "cell_batches", "cells_of", "field_names", "sample_of"]
+__all__ = [
+    "Field",
+    "Sample",
+    "cell_batches",
+    "cells_of",
+    "field_names",
+    "plain_properties",
+    "sample_of",
+]
 
 _ROWS: Final = 5_000
 _BYTES: Final = 256 << 10
+_GRAPH_ROWS: Final = 200
 
 
 @dataclass(slots=True)
@@ -40,6 +52,12 @@ class Sample:
     is_text: bool = False
     lines: Sequence[int] = ()
     """The line of each row of a table."""
+    objects: int = 0
+    """The number of JSON objects that gave the fields."""
+    properties: Sequence[Field] = ()
+    """The properties of finished nodes and edges that no mapping has touched."""
+    has_labels: bool = False
+    """True if some finished node has a label."""
 
 
 def sample_of(source: Source) -> Sample:
@@ -48,8 +66,8 @@ def sample_of(source: Source) -> Sample:
         if isinstance(content, Table):
             return _table_sample(content)
         if isinstance(content, Documents):
-            return Sample(_document_fields(source, content), content.notes)
-        return Sample([], content.notes)
+            return _document_sample(source, content)
+        return _graph_sample(source, content)
 
 
 def field_names(source: Source) -> Iterator[str]:
@@ -61,14 +79,27 @@ def field_names(source: Source) -> Iterator[str]:
         elif isinstance(content, Documents):
             for document in content.documents:
                 yield from flat_fields(source, document.value)
-    if isinstance(content, Graph):
-        yield "id"
-        # Only the choice of the id remains. A label lets untyped edges be read.
-        ids = {key: f"{key}:ID" if is_id else key for key, is_id in declared_ids(source).items()}
-        unmapped = replace(source, columns=ids, labels=("_",))
-        with closing(Reading(unmapped)) as reading:
-            for row in reading:
-                yield from () if isinstance(row, BadRow) else row.properties
+                yield from nested_properties(document.value)
+        else:
+            yield "id"
+            yield from _property_names(source) if content.keys is None else content.keys
+
+
+def _property_names(source: Source) -> Iterator[str]:
+    """Read a graph without its mappings. A label lets untyped edges be read."""
+    with content_of(replace(source, columns={}, labels=("_",))) as content:
+        assert isinstance(content, Graph)
+        for row in (row for batch in content.batches for row in batch.rows):
+            yield from () if isinstance(row, BadRow) else row.properties
+
+
+def plain_properties(source: Source, sample: Sample) -> Iterator[tuple[Field, Column]]:
+    """Yield the sampled fields that are stored as properties, in any format."""
+    yield from ((one, Column("property", one.text)) for one in sample.properties)
+    for one in sample.fields:
+        with suppress(BadSource):  # Reading reports it.
+            if (column := column_of(source, one.text, one.key)).role == "property":
+                yield one, column
 
 
 def cells_of(source: Source, key: str) -> Iterator[Any]:
@@ -102,11 +133,26 @@ def _table_sample(table: Table) -> Sample:
     return Sample(fields, table.notes, table.is_text, lines)
 
 
-def _document_fields(source: Source, content: Documents) -> list[Field]:
+def _graph_sample(source: Source, graph: Graph) -> Sample:
+    mapped = {parse_column(spec).name for spec in source.columns.values()}
     fields: dict[str, Field] = {}
+    has_labels = False
+    with suppress(Unreadable):  # Reading reports it.
+        for row in islice((row for batch in graph.batches for row in batch.rows), _GRAPH_ROWS):
+            has_labels |= isinstance(row, NodeRow) and bool(row.labels)
+            for name, cell in () if isinstance(row, BadRow) else row.properties.items():
+                fields.setdefault(name, Field(name, name)).cells.append(cell)
+    properties = [one for one in fields.values() if one.key not in mapped]
+    return Sample([], graph.notes, properties=properties, has_labels=has_labels)
+
+
+def _document_sample(source: Source, content: Documents) -> Sample:
+    fields: dict[str, Field] = {}
+    objects = 0
     for count, (_, value, end) in enumerate(content.documents):
+        objects += isinstance(value, dict)
         for name, cell in flat_fields(source, value).items():
             fields.setdefault(name, Field(name, name)).cells.append(cell)
         if count >= _ROWS or end >= _BYTES:
             break
-    return list(fields.values())
+    return Sample(list(fields.values()), content.notes, objects=objects)

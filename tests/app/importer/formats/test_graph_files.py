@@ -11,7 +11,7 @@ import pytest
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.bolt_source.address import address_of
-from kotoba_server.importer.formats.json import node_link
+from kotoba_server.importer.formats.json import node_ids
 from kotoba_server.importer.options import ImportOptions
 from tests.app.importer.formats.reading import graph, properties, refusal
 
@@ -72,7 +72,7 @@ def test_positions_that_partly_fit_the_ids_need_a_mapping(saved):
 
 
 def test_a_late_end_decides_between_ids_and_positions(saved, monkeypatch):
-    monkeypatch.setattr(node_link, "_ENDS_MAX", 2)
+    monkeypatch.setattr(node_ids, "_ENDS_MAX", 2)
     path = linked(saved, "Id", [1, 2, 3, 4], (1, 2), (2, 3), (3, 4))
     assert connections(path) == ["ab", "bc", "cd"]
 

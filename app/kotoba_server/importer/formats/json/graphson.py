@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from kotoba_server.importer.formats.graph_rows import GraphRows
-from kotoba_server.importer.formats.json.node_link import name_of
+from kotoba_server.importer.formats.json.elements import name_of
 from kotoba_server.importer.model.content import Batch, Document
 from kotoba_server.importer.model.rows import BadRow, Row
 from kotoba_server.importer.model.sources import Source

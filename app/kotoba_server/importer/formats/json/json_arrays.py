@@ -13,19 +13,15 @@ from pathlib import Path
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream, unpacked
+from kotoba_server.importer.formats.json.elements import OBJECT_KEY, unwrapped
 from kotoba_server.importer.formats.json.graphson import graphson_batches, is_graphson_edge
 from kotoba_server.importer.formats.json.json_layout import Keys, Layout, layout_of
 from kotoba_server.importer.formats.json.json_stream import JsonStream
-from kotoba_server.importer.formats.json.node_link import (
-    OBJECT_KEY,
-    find_id_key,
-    node_link_batches,
-    unwrapped,
-)
+from kotoba_server.importer.formats.json.node_ids import find_references
+from kotoba_server.importer.formats.json.node_link import node_link_graph
 from kotoba_server.importer.formats.signatures import head_of, is_cytoscape_list
 from kotoba_server.importer.model.content import Document, Documents, Graph
-from kotoba_server.importer.model.headers import declared_ids
-from kotoba_server.importer.model.sources import Kind, Source
+from kotoba_server.importer.model.sources import Kind, References, Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
 
@@ -89,13 +85,9 @@ def _keyed_graph(source: Source, layout: Layout) -> dict[str, Keys]:
 
 
 def _node_link(source: Source, documents: Iterator[Document], skipped: list[str]) -> Graph:
-    declared = tuple(declared_ids(source).items())
-    key = _id_key(
-        source.path, source.stamp, source.options.encoding, declared, source.kept_wrappers
-    )
-    name = {None: "position", OBJECT_KEY: "their keys"}.get(key, repr(key))
-    by = "" if key == "id" else f", with nodes named by {name}"
-    return Graph(node_link_batches(source, documents, key), [f"node-link form{by}", *skipped])
+    columns, kept = tuple(source.columns.items()), source.kept_wrappers
+    references = _references(source.path, source.stamp, source.options.encoding, columns, kept)
+    return node_link_graph(source, documents, references, skipped)
 
 
 def _records(source: Source, stream: JsonStream, keys: Keys) -> Iterator[Document]:
@@ -111,20 +103,19 @@ def _records(source: Source, stream: JsonStream, keys: Keys) -> Iterator[Documen
 
 
 @lru_cache(maxsize=64)
-def _id_key(
+def _references(
     path: Path,
     stamp: object,
     encoding: str | None,
-    declared: tuple[tuple[str, bool], ...],
+    columns: tuple[tuple[str, str], ...],
     kept: frozenset[str],
-) -> str | None:
+) -> References:
     layout = layout_of(path, stamp, encoding)
     assert layout is not None
     graph = layout.graph() or layout.keyed_graph()
     if "edges" not in graph:
-        return OBJECT_KEY
-    declared += ((OBJECT_KEY, True),)
-    return find_id_key(lambda kind: _array_in(path, encoding, graph[kind]), dict(declared), kept)
+        return References(None, OBJECT_KEY)
+    return find_references(lambda kind: _array_in(path, encoding, graph[kind]), dict(columns), kept)
 
 
 def _is_graphson(source: Source, graph: dict[str, Keys]) -> bool:

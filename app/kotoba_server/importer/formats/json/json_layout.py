@@ -10,6 +10,7 @@ from typing import Final
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import unpacked
 from kotoba_server.importer.formats.json.json_stream import JsonStream
+from kotoba_server.importer.model.role_names import word_of
 
 __all__ = ["Keys", "Layout", "layout_of"]
 
@@ -18,6 +19,8 @@ Keys = tuple[str, ...]
 
 _NODE_KEYS: Final = ("nodes", "vertices")
 _EDGE_KEYS: Final = ("links", "edges", "relationships", "rels")
+_NODE_WORDS: Final = (*_NODE_KEYS, "entities", "nodedataarray")
+_EDGE_WORDS: Final = (*_EDGE_KEYS, "relations", "connections", "linkdataarray")
 _DEPTH_MAX: Final = 2
 _LISTED_MAX: Final = 100
 _NAMED_MAX: Final = 10
@@ -46,7 +49,7 @@ class Layout:
                 edges = [keys for key in _EDGE_KEYS if (keys := (*outer, key)) in arrays]
                 if name == wanted and len(edges) == 1:
                     return {"nodes": (*outer, name), "edges": edges[0]}
-        return None
+        return None if self.keyed_graph() else _graph_by_words(filled)
 
     def keyed_graph(self) -> dict[str, Keys]:
         """Return the nodes and any edges of a graph that keys either by id, or else nothing."""
@@ -74,6 +77,14 @@ class Layout:
         skipped.sort(key=self.has_records, reverse=True)
         names = ", ".join(repr(".".join(keys)) for keys in skipped[:_NAMED_MAX])
         return [f"skipped the keys {names}{', …' * (len(skipped) > _NAMED_MAX)}"] if names else []
+
+
+def _graph_by_words(filled: list[Keys]) -> dict[str, Keys] | None:
+    """Accept less usual names, in any case, if just one array has a name of each kind."""
+    nodes = [keys for keys in filled if word_of(keys[-1]) in _NODE_WORDS]
+    edges = [keys for keys in filled if word_of(keys[-1]) in _EDGE_WORDS]
+    is_clear = len(nodes) == len(edges) == 1 and nodes[0][:-1] == edges[0][:-1]
+    return {"nodes": nodes[0], "edges": edges[0]} if is_clear else None
 
 
 @lru_cache(maxsize=64)

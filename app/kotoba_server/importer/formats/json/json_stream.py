@@ -18,7 +18,7 @@ from kotoba_server.connection.json_input import BadJson, read_json
 from kotoba_server.importer.model.content import Document
 from kotoba_server.importer.model.rows import BadRow
 
-__all__ = ["JsonStream"]
+__all__ = ["JsonStream", "read_python_json"]
 
 _PIECE_BYTES: Final = 64 << 10
 _TOKEN_MAX: Final = 32
@@ -102,10 +102,8 @@ class JsonStream:
         self._last_line = line = max(self._line_at(self._at), self._last_line + 1)
         text = self.skip()
         value: Any
-        if "NaN" in text or "Infinity" in text:
-            text = _NON_FINITE_OR_STRING.sub(_standard_json, text)
         try:
-            value = BadRow(line, NO_UTF8) if problem_of_text(text) else read_json(text)
+            value = BadRow(line, NO_UTF8) if problem_of_text(text) else read_python_json(text)
         except BadJson as error:
             value = BadRow(line, str(error))
         return Document(line, value, self._dropped + self._at)
@@ -156,6 +154,12 @@ class JsonStream:
         raise Unreadable(f"line {self._line_at(position)}: invalid JSON: {what}") from None
 
 
+def read_python_json(text: str) -> Any:
+    """Parse JSON that may have Infinity, and NaN for a missing value. Raises BadJson."""
+    if "NaN" in text or "Infinity" in text:
+        text = _NON_FINITE_OR_STRING.sub(_standard_json, text)
+    return read_json(text)
+
+
 def _standard_json(found: re.Match[str]) -> str:
-    """Replace a token of Python's JSON, which has NaN for the missing values of a DataFrame."""
     return f'{{"/":{{"float":"{found[2]}"}}}}' if found[2] else found[1] or "null"

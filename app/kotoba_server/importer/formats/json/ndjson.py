@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster_core.files.unpacking import Stream
-from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.connection.json_input import BadJson
+from kotoba_server.importer.formats.json.json_stream import read_python_json
 from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
 from kotoba_server.importer.model.content import Document, Documents
 from kotoba_server.importer.model.rows import BadRow
@@ -27,7 +28,8 @@ def _documents(file: TextFile, lines: TextLines) -> Iterator[Document]:
                 yield Document(line, BadRow(line, file.why_invalid), end)
             elif not text.isspace():
                 try:
-                    value = read_json(text.removeprefix("\ufeff"))  # Joined files have a BOM each.
+                    # Joined files have a BOM each.
+                    value = read_python_json(text.removeprefix("\ufeff"))
                 except BadJson as error:
                     value = BadRow(line, str(error))
                 yield Document(line, value, end)
