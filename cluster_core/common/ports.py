@@ -250,6 +250,10 @@ class Engine(Protocol):
         """Bytes that the disk has left."""
         ...
 
+    def disk_capacity_bytes(self) -> int:
+        """The size of the disk."""
+        ...
+
     def close(self) -> None: ...
 
 

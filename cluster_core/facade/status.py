@@ -11,6 +11,7 @@ from cluster_core.common.reports.status import (
     HealthStatus,
     ReadyStatus,
 )
+from cluster_core.common.reports.usage import ClusterUsage
 from cluster_core.errors import (
     Unavailable,
 )
@@ -58,6 +59,13 @@ class StatusApi(FacadeBase):
 
         facts = await self.lifecycle.examine(is_shown)
         return issues_in(replace(facts, shows_users=self._viewer.is_admin))
+
+    async def usage(self) -> ClusterUsage:
+        """Return the disk, memory, CPU time and statement counters of each server.
+
+        All reachable servers are queried, for at most half a second.
+        """
+        return await self.lifecycle.usage()
 
     def cautions(self) -> list[str]:
         """Return warnings that an operator should see even while the cluster is healthy."""

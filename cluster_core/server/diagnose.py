@@ -2,6 +2,7 @@
 
 Membership and placement are known locally. Every peer is asked about its own disk, clock and host,
 and the meta group's leader about replica moves. No response is awaited longer than ``ANSWERS_S``.
+The same reports give the servers' resource usage.
 """
 
 from __future__ import annotations
@@ -12,14 +13,18 @@ from dataclasses import replace
 from itertools import compress
 from typing import Final, NamedTuple, TypeVar
 
+import msgspec
+
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.ports import Clock
+from cluster_core.common.ports import Clock, StorageState
 from cluster_core.common.release import VERSION
-from cluster_core.common.reports.status import DamageStatus, IndexStatus
+from cluster_core.common.reports.status import DamageStatus, IndexStatus, ListedMember
+from cluster_core.common.reports.usage import ClusterUsage, DurationBucket, ServerUsage
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
+from cluster_core.coordinator.statements.activity.statistics import upper_bound_s
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import is_constraint
 from cluster_core.jobs.ingest.job import JOB, decode_job
@@ -32,6 +37,8 @@ from cluster_core.server.diagnostics import (
     Report,
     Surroundings,
 )
+from cluster_core.server.diagnostics.facts import Load
+from cluster_core.server.diagnostics.hardware import is_disk_nearly_full
 from cluster_core.server.health import groups_of, leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of
 from cluster_core.server.repair import damage_in
@@ -41,6 +48,8 @@ __all__ = ["Diagnostics"]
 
 ANSWERS_S: Final = 1.5
 """Timeout for responses. A server that has been silent for a second is not asked at all."""
+USAGE_S: Final = 0.5
+"""The same for the resource usage, which is polled."""
 
 
 _REPORT: Final = Method("examination.report", EMPTY, Report, timeless=True)
@@ -59,7 +68,8 @@ class _Lacking(NamedTuple):
 class Diagnostics:
     """Collects diagnostic facts, and serves this server's report to its peers.
 
-    ``wall`` is the machine's raw clock, whether or not it is trusted.
+    ``wall`` is the machine's raw clock, whether or not it is trusted. ``started_s`` is its steady
+    time at the server's start.
     """
 
     def __init__(
@@ -68,7 +78,9 @@ class Diagnostics:
         wall: Clock,
         surroundings: Callable[[], Surroundings],
         own_damage: Callable[[], DamageStatus | None],
+        started_s: float,
     ) -> None:
+        self._started_s = started_s
         self._node = node
         self._wall = wall
         self._surroundings = surroundings
@@ -133,6 +145,21 @@ class Diagnostics:
         if len(everything) > 1 or not databases:
             return replace(facts, databases=databases)
         return replace(replace(facts, **databases[everything[0].name]), differing=distrusted)
+
+    async def usage(self) -> ClusterUsage:
+        """Collect the resource usage of the members that respond within ``USAGE_S``."""
+        node, responses = self._node, await self._ask_peers(within(USAGE_S))
+        reports = {peer: report for peer, (report, _) in responses.items()}
+        reports[node.node_id] = self._report()
+        members, disks = members_status(node).members, node.storage.states()
+        return ClusterUsage(
+            servers=[
+                _usage_of(member, reports[member.member_id], disks.get(member.member_id, "ok"))
+                for member in members
+                if member.member_id in reports
+            ],
+            unreachable=[member.node_id for member in members if member.member_id not in reports],
+        )
 
     def _of_database(
         self,
@@ -226,7 +253,46 @@ class Diagnostics:
             sparing_expiries=[
                 status for status in node.databases.expiry_statuses() if status.warning
             ],
+            load=self._load(),
         )
+
+    def _load(self) -> Load:
+        node, process = self._node, self._node.memory.process
+        return Load(
+            uptime_s=round(self._wall.steady_s() - self._started_s, 3),
+            cpu_s=None if process is None else round(process.cpu_s(), 3),
+            memory_bytes=None if process is None else process.resident_bytes() or None,
+            memory_budget_bytes=node.memory.total_bytes,
+            disk_capacity_bytes=node.engine.disk_capacity_bytes(),
+            statements=node.activity.local.statements.totals(),
+        )
+
+
+def _usage_of(member: ListedMember, report: Report, disk: StorageState) -> ServerUsage:
+    usage = ServerUsage(
+        member_id=member.member_id,
+        node_id=member.node_id,
+        version=report.version,
+        disk_state="nearly_full" if disk == "ok" and is_disk_nearly_full(report) else disk,
+        disk_bytes=report.disk_bytes,
+        disk_free_bytes=report.disk_free_bytes,
+    )
+    if (load := report.load) is None:  # a release before 0.9.0
+        return usage
+    return msgspec.structs.replace(
+        usage,
+        disk_capacity_bytes=load.disk_capacity_bytes,
+        uptime_s=load.uptime_s,
+        cpu_s=load.cpu_s,
+        memory_bytes=load.memory_bytes,
+        memory_budget_bytes=load.memory_budget_bytes,
+        statements=sum(load.statements.histogram.values()),
+        statement_errors=load.statements.errors,
+        statement_durations=[
+            DurationBucket(upto_ms=round(1000 * upper_bound_s(bucket), 6), count=count)
+            for bucket, count in sorted(load.statements.histogram.items())
+        ],
+    )
 
 
 async def _constraints(database: Database) -> list[IndexStatus]:

@@ -34,6 +34,7 @@ from cluster_core.common.ports import (
     Volume,
 )
 from cluster_core.common.reports.deployment import Setting
+from cluster_core.common.reports.usage import ClusterUsage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import scheduler
@@ -174,6 +175,7 @@ class Lifecycle:
         )
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
+        self._started_s = 0.0
         self._quorum_guard: QuorumGuard | None = None
         self.authentication: Final = Authentication(
             config, self._repair, is_serving=lambda: self._is_serving, trouble=lambda: self._trouble
@@ -192,6 +194,7 @@ class Lifecycle:
         assert not self.address, "a cluster object is started once"
         self.address = self._advertise or address
         scheduler().steady_s = self._wall.steady_s
+        self._started_s = self._wall.steady_s()
         if self._folder is not None:
             migrate(Path(self._folder))
         damage = None
@@ -492,7 +495,7 @@ class Lifecycle:
         )
         self.authentication.adopt(self._node.api_keys, self._node.users.logins)
         self._diagnostics = Diagnostics(
-            self._node, self._wall, self._surroundings, lambda: self._repair.status
+            self._node, self._wall, self._surroundings, lambda: self._repair.status, self._started_s
         )
         self._quorum_guard = QuorumGuard(self._node, partial(self._is_broken, self._node))
         self.forwarding.attach(self._node.rpc)
@@ -636,6 +639,13 @@ class Lifecycle:
                 damage=seen.damage,
             )
         return await self._diagnostics.facts(is_shown)
+
+    async def usage(self) -> ClusterUsage:
+        """Collect the resource usage of all reachable servers. Raises Unavailable until joined."""
+        seen = self.observed
+        if seen.founded is None or self._diagnostics is None:
+            raise Unavailable(seen.trouble or f"{self.node_id} has not joined a cluster yet")
+        return await self._diagnostics.usage()
 
     @property
     def _was_removed(self) -> bool:

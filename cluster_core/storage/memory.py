@@ -332,6 +332,9 @@ class MemoryEngine:
     def disk_free_bytes(self) -> int:
         return max(0, self.disk.capacity_bytes - self._used())
 
+    def disk_capacity_bytes(self) -> int:
+        return self.disk.capacity_bytes
+
     def _used(self) -> int:
         return self._families.size + self.disk.reserve.held
 

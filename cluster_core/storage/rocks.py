@@ -176,7 +176,7 @@ class RocksEngine:
         self._state: StorageState = "ok"
         self._damage: str | None = None
         self._measured_at = -_MEASURE_INTERVAL_S
-        self._measured = (0, 0)
+        self._measured = (0, 0, 0)
         if write_buffer_bytes is None:
             part = capacity_bytes(self._path) // _WRITE_BUFFER_SHARE
             write_buffer_bytes = min(max(part, 1 << 20), write_buffer_bytes_max)
@@ -434,6 +434,9 @@ class RocksEngine:
     def disk_free_bytes(self) -> int:
         return self._measure()[1]
 
+    def disk_capacity_bytes(self) -> int:
+        return self._measure()[2]
+
     def request_flush(self) -> None:
         self._compaction.is_flush_requested = True
 
@@ -613,11 +616,12 @@ class RocksEngine:
             mark_damaged(self._path, damage)
         return StorageDamaged(damage, private=self._path)
 
-    def _measure(self) -> tuple[int, int]:
+    def _measure(self) -> tuple[int, int, int]:
         now = monotonic()
         if now - self._measured_at >= _MEASURE_INTERVAL_S:
             self._measured_at = now
-            self._measured = (_folder_bytes(self._path), free_bytes(self._path))
+            path = self._path
+            self._measured = (_folder_bytes(path), free_bytes(path), capacity_bytes(path))
         return self._measured
 
 

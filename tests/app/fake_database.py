@@ -41,6 +41,7 @@ from cluster_core.common.reports.status import (
     StorageStatus,
     TaskStatus,
 )
+from cluster_core.common.reports.usage import ClusterUsage, ServerUsage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import Digest
@@ -682,6 +683,18 @@ class FakeDatabase:
     async def caught_up(self) -> ReadyStatus:
         self._note("caught_up")
         return self.ready
+
+    async def usage(self) -> ClusterUsage:
+        self._note("usage")
+        older = ServerUsage(
+            member_id="node2",
+            node_id="node2",
+            version="0.8.0",
+            disk_state="nearly_full",
+            disk_bytes=1 << 30,
+            disk_free_bytes=1 << 20,
+        )
+        return ClusterUsage(servers=[older], unreachable=["node3"])
 
     async def measure(self) -> ServerMetrics:
         self._note("measures")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import os
 import platform
+import time
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +34,9 @@ class ProcessMemory:
     def __init__(self, statm: Path = STATM) -> None:
         self._statm = statm
         self._malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+
+    def cpu_s(self) -> float:
+        return time.process_time()
 
     def resident_bytes(self) -> int:
         return resident_bytes(self._statm)

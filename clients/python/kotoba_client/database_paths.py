@@ -9,7 +9,7 @@ __all__ = ["database_path", "path_in"]
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _OF_DATABASE: Final = re.compile(
-    r"/v1/(?!(?:backups|databases|follow|followers|keys|members|pins|rebalance)\b)"
+    r"/v1/(?!(?:backups|databases|follow|followers|keys|members|pins|rebalance|usage)\b)"
 )
 """Lists the routes of the whole cluster, so that an unknown one never reaches ``neo4j``."""
 

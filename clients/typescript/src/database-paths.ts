@@ -3,7 +3,7 @@
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 /** Lists the routes of the whole cluster, so that an unknown one never reaches `neo4j`. */
 const OF_DATABASE =
-  /^\/?v1\/(?!(backups|databases|follow|followers|keys|members|pins|rebalance)\b)/;
+  /^\/?v1\/(?!(backups|databases|follow|followers|keys|members|pins|rebalance|usage)\b)/;
 
 /**
  * Returns the path of a database. Throws a `TypeError` for what cannot be a name. Escaping would

@@ -1009,6 +1009,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * The resource usage of each server
+         * @description This server queries the others, and waits at most half a second for them. CPU time and
+         *     statements are counters, which a restart resets. Like `/metrics`, it needs access to all
+         *     databases.
+         */
+        get: operations["get_usage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/livez": {
         parameters: {
             query?: never;
@@ -2830,6 +2852,19 @@ export interface components {
             cautions: string[];
         };
         /**
+         * ClusterUsage
+         * @description The resource usage of all servers that responded.
+         */
+        ClusterUsage: {
+            /** Servers */
+            servers: components["schemas"]["ServerUsage"][];
+            /**
+             * Unreachable
+             * @description Members that are down, or did not respond in time.
+             */
+            unreachable: string[];
+        };
+        /**
          * CommitRequest
          * @description A commit has no options.
          */
@@ -3365,6 +3400,23 @@ export interface components {
              * @description The same measure for leader counts.
              */
             leads_variance: number;
+        };
+        /**
+         * DurationBucket
+         * @description The number of statements whose duration was in one range.
+         */
+        DurationBucket: {
+            /**
+             * Upto Ms
+             * Format: double
+             * @description The upper bound, which is about 9 % above the lower one.
+             */
+            upto_ms: number;
+            /**
+             * Count
+             * Format: int64
+             */
+            count: number;
         };
         /**
          * Edge
@@ -5794,6 +5846,70 @@ export interface components {
             timeout_ms?: number | null;
         };
         /**
+         * ServerUsage
+         * @description The figures of one server. Those that it does not measure are null: a server of a release
+         *     before 0.9.0 reports only its version and its disk.
+         */
+        ServerUsage: {
+            /** Member Id */
+            member_id: string;
+            /** Node Id */
+            node_id: string;
+            /** Version */
+            version: string;
+            /**
+             * Disk State
+             * @enum {string}
+             */
+            disk_state: "ok" | "nearly_full" | "full" | "failed";
+            /**
+             * Disk Bytes
+             * Format: int64
+             * @description The size of the store.
+             */
+            disk_bytes: number;
+            /**
+             * Disk Free Bytes
+             * Format: int64
+             */
+            disk_free_bytes: number;
+            /**
+             * Disk Capacity Bytes
+             * @description The size of the file system, which may also hold other files.
+             */
+            disk_capacity_bytes?: number | null;
+            /** Uptime S */
+            uptime_s?: number | null;
+            /**
+             * Cpu S
+             * @description The CPU time of the server's process, without its worker and plugin processes.
+             */
+            cpu_s?: number | null;
+            /**
+             * Memory Bytes
+             * @description The resident memory of that process, without mapped files.
+             */
+            memory_bytes?: number | null;
+            /** Memory Budget Bytes */
+            memory_budget_bytes?: number | null;
+            /**
+             * Statements
+             * @description The Cypher statements that have ended, in all databases except `system`. Those that did not compile are not counted.
+             */
+            statements?: number | null;
+            /**
+             * Statement Errors
+             * @description Those of them that failed.
+             */
+            statement_errors?: number | null;
+            /**
+             * Statement Durations
+             * @description Their histogram, in ascending order. It is not cumulative, and omits empty buckets.
+             * @default []
+             */
+            statement_durations?: components["schemas"]["DurationBucket"][];
+        };
+        /**
          * ShortestPath
          * @description Find one shortest path. There is no row if no path exists.
          */
@@ -6474,6 +6590,7 @@ export type CidReferenceOrKey = components['schemas']['CidReferenceOrKey'];
 export type Cleared = components['schemas']['Cleared'];
 export type CloneRequest = components['schemas']['CloneRequest'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
+export type ClusterUsage = components['schemas']['ClusterUsage'];
 export type CommitRequest = components['schemas']['CommitRequest'];
 export type CommittedTransaction = components['schemas']['CommittedTransaction'];
 export type Comparison = components['schemas']['Comparison'];
@@ -6497,6 +6614,7 @@ export type DeleteEdge = components['schemas']['DeleteEdge'];
 export type DeleteNode = components['schemas']['DeleteNode'];
 export type Direction = components['schemas']['Direction'];
 export type Distribution = components['schemas']['Distribution'];
+export type DurationBucket = components['schemas']['DurationBucket'];
 export type Edge = components['schemas']['Edge'];
 export type EdgesAnswer = components['schemas']['EdgesAnswer'];
 export type Entity = components['schemas']['Entity'];
@@ -6597,6 +6715,7 @@ export type ScrapeTargets = components['schemas']['ScrapeTargets'];
 export type SearchAnswer = components['schemas']['SearchAnswer'];
 export type SearchHit = components['schemas']['SearchHit'];
 export type SearchRequest = components['schemas']['SearchRequest'];
+export type ServerUsage = components['schemas']['ServerUsage'];
 export type ShortestPath = components['schemas']['ShortestPath'];
 export type StatementPosition = components['schemas']['StatementPosition'];
 export type StatementStatistics = components['schemas']['StatementStatistics'];
@@ -13349,6 +13468,82 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Health"];
+                };
+            };
+        };
+    };
+    get_usage: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterUsage"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unavailable`: Unavailable */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
                 };
             };
         };

@@ -107,7 +107,9 @@ class _Restraint(NamedTuple):
 
 
 class Process(Protocol):
-    """The memory of the server's process, as the operating system sees it."""
+    """The server's process, as the operating system sees it."""
+
+    def cpu_s(self) -> float: ...
 
     def resident_bytes(self) -> int: ...
 

@@ -24,6 +24,7 @@ from cluster_core.common.reports.status import (
 )
 from cluster_core.common.resources.tenants import Shortage
 from cluster_core.common.types import NodeId, NodeName
+from cluster_core.coordinator.statements.activity.statistics import StatementTotals
 
 __all__ = [
     "Certificate",
@@ -31,6 +32,7 @@ __all__ = [
     "DatabaseFacts",
     "Facts",
     "Issue",
+    "Load",
     "PartitionFacts",
     "Report",
     "Severity",
@@ -148,6 +150,17 @@ class Surroundings(msgspec.Struct, array_like=True):
     """True in Kubernetes, where servers are not started by hand."""
 
 
+class Load(msgspec.Struct, array_like=True, frozen=True):
+    """The part of a report that only ``GET /v1/usage`` shows."""
+
+    uptime_s: float
+    cpu_s: float | None
+    memory_bytes: int | None
+    memory_budget_bytes: int | None
+    disk_capacity_bytes: int
+    statements: StatementTotals
+
+
 class Report(msgspec.Struct, array_like=True, frozen=True):
     """One server's report to the server that collects the facts."""
 
@@ -172,6 +185,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     shortages: list[Shortage] = []
     late_expiries: list[ExpiryStatus] = []
     sparing_expiries: list[ExpiryStatus] = []
+    load: Load | None = None
 
 
 class PartitionFacts(NamedTuple):

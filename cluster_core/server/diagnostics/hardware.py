@@ -7,7 +7,7 @@ from statistics import median_low
 from typing import Final
 
 from cluster_core.common.types import name_of
-from cluster_core.server.diagnostics.facts import Facts, Issue
+from cluster_core.server.diagnostics.facts import Facts, Issue, Report
 from cluster_core.server.diagnostics.wording import duration, listed, make_room
 
 __all__ = [
@@ -16,6 +16,7 @@ __all__ = [
     "disk_full",
     "disk_nearly_full",
     "disk_slow",
+    "is_disk_nearly_full",
     "timestamps_ahead",
 ]
 
@@ -96,14 +97,17 @@ def disk_full(facts: Facts) -> Iterator[Issue]:
         )
 
 
+def is_disk_nearly_full(report: Report) -> bool:
+    free = report.disk_free_bytes
+    return free < max(
+        RESERVES_FREE_MIN * report.reserve_bytes, FREE_SHARE_MIN * (report.disk_bytes + free)
+    )
+
+
 def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
     for node, report in sorted(facts.reports.items()):
-        free = report.disk_free_bytes
-        least = max(
-            RESERVES_FREE_MIN * report.reserve_bytes, FREE_SHARE_MIN * (report.disk_bytes + free)
-        )
-        if free < least and facts.disks.get(node, "ok") == "ok":
-            name = name_of(node)
+        if is_disk_nearly_full(report) and facts.disks.get(node, "ok") == "ok":
+            name, free = name_of(node), report.disk_free_bytes
             action, command = make_room(facts, name)
             yield Issue(
                 code="disk_nearly_full",

@@ -11,6 +11,7 @@ from cluster_core.errors import Unavailable
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.schemas import status as schemas
+from kotoba_server.gateway.schemas.usage import ClusterUsage
 from kotoba_server.gateway.schemas.values import ResponseModel
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
@@ -24,6 +25,7 @@ KEY = cid_text(digest_of("alice"))
         ("/", schemas.Root),
         ("/v1/status", schemas.ClusterStatus),
         ("/v1/health", schemas.Health),
+        ("/v1/usage", ClusterUsage),
         ("/livez", schemas.Live),
         ("/readyz", schemas.Ready),
         ("/readyz/caught-up", schemas.Ready),

@@ -135,6 +135,7 @@ async def test_a_denial_holds_on_the_route_that_does_the_same(server):
         ("CREATE DATABASE ON DBMS", "POST", "/v1/databases", {"name": "shop"}),
         ("ACCESS ON DATABASE shop", "GET", "/v1/databases/shop/status", None),
         ("ACCESS ON DATABASE shop", "GET", "/metrics", None),
+        ("ACCESS ON DATABASE shop", "GET", "/v1/usage", None),
         ("DROP DATABASE ON DBMS", "DELETE", "/v1/databases/shop", None),
     ):
         for denials, statuses in (([f"DENY {privilege}"], [403]), ([], [200, 201])):

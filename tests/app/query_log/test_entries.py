@@ -23,7 +23,7 @@ SECRET = "zqxj-secret"
 HEADERS = [(b"host", b"localhost"), (b"authorization", f"Bearer {ROOT_KEY}".encode())]
 WITHOUT_DATA = re.compile(
     r"GET /$|GET /metrics|GET /v1/cypher/transactions$|\w+ /v1/(status|health|issues|members"
-    r"|rebalance|distribution|partitions|follow|restore|clone|backups|pins|databases|keys)"
+    r"|rebalance|distribution|partitions|follow|restore|clone|backups|pins|databases|keys|usage)"
 )
 """Any other route that needs credentials must be logged, also one that is added later."""
 DATA_ROUTES = [

@@ -108,6 +108,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/"): DISCOVER,
     ("GET", "/metrics"): WATCH_ALL,
     ("GET", "/metrics/targets"): WATCH,
+    ("GET", "/v1/usage"): WATCH_ALL,
     ("GET", "/v1/status"): DISCOVER,
     ("GET", "/v1/health"): DISCOVER,
     ("GET", "/v1/issues"): DISCOVER,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Final, TypeVar
 
+import msgspec
 from fastapi import Depends, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST
 
@@ -21,6 +22,7 @@ from kotoba_server.gateway.routes.dependencies import (
 from kotoba_server.gateway.routes.route_classes import new_router
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
+from kotoba_server.gateway.schemas.usage import ClusterUsage
 from kotoba_server.gateway.status_handlers import (
     liveness_response,
     readiness_response,
@@ -60,6 +62,20 @@ async def get_health(database: ServedDatabase) -> Response:
         "reasons": health.reasons,
     }
     return to_fastapi(unless_unavailable(document, available=health.can_serve))
+
+
+@router.get(
+    "/v1/usage",
+    summary="The resource usage of each server",
+    response_model=ClusterUsage,
+    responses=problems("invalid_request", *NOT_SERVING),
+)
+async def get_usage(database: ServedCluster) -> Response:
+    """This server queries the others, and waits at most half a second for them. CPU time and
+    statements are counters, which a restart resets. Like `/metrics`, it needs access to all
+    databases.
+    """
+    return to_fastapi(json_response(msgspec.to_builtins(await database.usage())))
 
 
 @router.get("/livez", summary="Liveness probe", response_model=schemas.Live)

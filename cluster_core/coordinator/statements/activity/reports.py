@@ -27,11 +27,7 @@ from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
-from cluster_core.coordinator.statements.activity.statistics import (
-    BUCKETS_PER_DOUBLING,
-    Entry,
-    Miss,
-)
+from cluster_core.coordinator.statements.activity.statistics import Entry, Miss, upper_bound_s
 from cluster_core.graph.indexes.definitions import (
     IndexState,
     has_node_keys,
@@ -188,8 +184,7 @@ def _p99_s(group: Sequence[Entry]) -> float:
     buckets, rank = sorted(histogram), 0.99 * histogram.total()
     reached = zip(buckets, accumulate(map(histogram.__getitem__, buckets)), strict=True)
     bucket = next((bucket for bucket, calls in reached if calls >= rank), 0)
-    upper_s: float = 2 ** ((bucket + 1) / BUCKETS_PER_DOUBLING) / 1e6
-    return min(upper_s, max(entry.longest_s for entry in group))
+    return min(upper_bound_s(bucket), max(entry.longest_s for entry in group))
 
 
 def _advice(entries: Iterable[Entry], indexes: IndexTable) -> list[IndexAdvice]:

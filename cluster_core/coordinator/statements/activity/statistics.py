@@ -22,7 +22,7 @@ from cluster_core.common.reports.statement_usage import (
     Usage,
 )
 
-__all__ = ["BUCKETS_PER_DOUBLING", "Entry", "StatementTable"]
+__all__ = ["Entry", "StatementTable", "StatementTotals", "upper_bound_s"]
 
 BYTES_MAX: Final = 8 << 20
 _ENTRY_BYTES: Final = 2_000
@@ -36,6 +36,21 @@ _BUCKET_MAX: Final = 48 * BUCKETS_PER_DOUBLING
 _RUNS_WITHOUT_SCAN_MAX: Final = 20
 """Advice is withdrawn after so many runs without its scan, or one that the column cache served."""
 _GAIN_MIN: Final = 2
+
+_Histogram = dict[Annotated[int, msgspec.Meta(ge=0, le=_BUCKET_MAX)], int]
+
+
+def upper_bound_s(bucket: int) -> float:
+    """Return a duration that exceeds all those in a bucket of a histogram."""
+    bound_s: float = 2 ** ((bucket + 1) / BUCKETS_PER_DOUBLING) / 1e6
+    return bound_s
+
+
+class StatementTotals(msgspec.Struct, array_like=True, frozen=True):
+    """The counters of all statements of a server. Eviction and reset do not lower them."""
+
+    errors: int
+    histogram: _Histogram
 
 
 class Miss(msgspec.Struct, array_like=True, gc=False):
@@ -61,7 +76,7 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     retries: int = 0
     errors: int = 0
     last_run_ms: Annotated[int, msgspec.Meta(ge=0, lt=1 << 47)] = 0
-    histogram: dict[Annotated[int, msgspec.Meta(ge=0, le=_BUCKET_MAX)], int] = {}
+    histogram: _Histogram = {}
     """The calls by the logarithm of their microseconds."""
     misses: list[Miss] = []
     plan: bytes = b""
@@ -82,6 +97,12 @@ class StatementTable:
     def __init__(self) -> None:
         self._shares: dict[tuple[str, str], _Share] = {}
         self._size_bytes = 0
+        self._errors = 0
+        self._calls_by_bucket = [0] * (_BUCKET_MAX + 1)
+
+    def totals(self) -> StatementTotals:
+        buckets = enumerate(self._calls_by_bucket)
+        return StatementTotals(self._errors, {bucket: calls for bucket, calls in buckets if calls})
 
     def record(
         self, database: str, key_id: str, usage: Usage, elapsed_s: float, *, has_failed: bool
@@ -108,6 +129,8 @@ class StatementTable:
         entry.last_run_ms = usage.now_ms
         bucket = int(BUCKETS_PER_DOUBLING * log2(1 + 1e6 * elapsed_s))
         entry.histogram[bucket] = entry.histogram.get(bucket, 0) + 1
+        self._calls_by_bucket[bucket] += 1
+        self._errors += has_failed
         if usage.scans or entry.misses:
             _note_scans(entry, usage, elapsed_s)
         if usage.plan and usage.plan is not entry.plan:

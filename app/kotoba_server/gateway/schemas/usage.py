@@ -1,0 +1,35 @@
+"""API schemas for the resource usage of the servers (``common/reports/usage.py``)."""
+
+from __future__ import annotations
+
+from cluster_core.common.reports import usage
+from kotoba_server.gateway.schemas.derived import derived_from
+from kotoba_server.gateway.schemas.values import ResponseModel
+
+__all__ = ["ClusterUsage"]
+
+
+@derived_from(usage.DurationBucket)
+class DurationBucket(ResponseModel):
+    """The number of statements whose duration was in one range."""
+
+
+@derived_from(usage.ServerUsage)
+class ServerUsage(ResponseModel):
+    """The figures of one server. Those that it does not measure are null: a server of a release
+    before 0.9.0 reports only its version and its disk.
+    """
+
+    disk_capacity_bytes: int | None = None
+    uptime_s: float | None = None
+    cpu_s: float | None = None
+    memory_bytes: int | None = None
+    memory_budget_bytes: int | None = None
+    statements: int | None = None
+    statement_errors: int | None = None
+    statement_durations: list[DurationBucket] = []  # noqa: RUF012
+
+
+@derived_from(usage.ClusterUsage)
+class ClusterUsage(ResponseModel):
+    """The resource usage of all servers that responded."""
