@@ -135,7 +135,7 @@ CLAIMS: Final = (
     Claim("docs/operate/kubernetes-clients.md", "kubernetes/test_operations.py", count=1),
     Claim("docs/operate/kubernetes-data.md", _PODS, count=8),
     Claim("docs/operate/monitoring.md", _SYSTEMD, begin=("timedatectl ",), count=1),
-    Claim("docs/operate/monitoring.md", "documentation/test_alerts_document.py", count=10),
+    Claim("docs/operate/monitoring.md", "documentation/test_alerts_document.py", count=11),
     Claim("docs/operate/clones.md", "documentation/test_clones_document.py", language="console"),
     Claim("docs/operate/restore.md", "documentation/test_restore_document.py", language="console"),
     Claim("docs/operate/restore.md", "documentation/test_restore_document.py", count=7),

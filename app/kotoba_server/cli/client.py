@@ -147,11 +147,14 @@ _CONSISTENCY: Final = "strong (default), read_your_writes or eventual."
 def _status(
     context: typer.Context,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    detail: Annotated[
+        bool, typer.Option("--detail", help="Also show each server's release, disk and memory.")
+    ] = False,
 ) -> None:
     """Show the members, leaders, partitions and health."""
     from kotoba_server.cli.commands.client import status
 
-    status(context.obj, as_json=as_json)
+    status(context.obj, as_json=as_json, detail=detail)
 
 
 @client_app.command("issues")

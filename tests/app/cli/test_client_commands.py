@@ -107,6 +107,48 @@ def test_json_status_includes_health(capsys: pytest.CaptureFixture[str]) -> None
     assert json.loads(capsys.readouterr().out)["health"] == HEALTH
 
 
+@respx.mock
+def test_detailed_status_adds_disk_and_memory_to_the_default_output(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    disk = {"disk_bytes": 1 << 20, "disk_free_bytes": 1 << 30}
+    memory = {"memory_bytes": 1 << 29, "memory_budget_bytes": 1 << 31}
+    servers = [
+        {"node_id": "node1", "version": "0.9.0", "disk_state": "ok", **disk, **memory},
+        {"node_id": "node2", "version": "0.8.0", "disk_state": "nearly_full", **disk},
+    ]
+    usage = {"servers": servers, "unreachable": ["node3"]}
+    respx.get(f"{URL}/v1/status").respond(json=STATUS)
+    respx.get(f"{URL}/v1/health").respond(503, json=HEALTH)
+    route = respx.get(f"{URL}/v1/usage").respond(json=usage)
+    assert (kotoba("status"), route.called) == (0, False)
+    default = capsys.readouterr().out
+    assert kotoba("status", "--detail") == 0
+    added = capsys.readouterr().out.removeprefix(default).strip()
+    assert [" ".join(line.split()) for line in added.splitlines()] == [
+        "server release disk store free memory budget",
+        "node1 0.9.0 ok 1.0 MiB 1.0 GiB 512.0 MiB 2.0 GiB",
+        "node2 0.8.0 nearly full 1.0 MiB 1.0 GiB",
+        "no response from node3",
+    ]
+    assert kotoba("status", "--detail", "--json") == 0
+    assert json.loads(capsys.readouterr().out) == {**STATUS, "health": HEALTH, "usage": usage}
+
+
+@respx.mock
+@pytest.mark.parametrize(("status", "reason"), [(403, "it is closed"), (404, "0.9.0 or later")])
+def test_detailed_status_says_why_it_has_no_details(
+    status: int, reason: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    respx.get(f"{URL}/v1/status").respond(json=STATUS)
+    respx.get(f"{URL}/v1/health").respond(503, json=HEALTH)
+    respx.get(f"{URL}/v1/usage").respond(status, json={"status": status, "detail": "it is closed"})
+    assert kotoba("status", "--detail") == 0
+    output = capsys.readouterr()
+    assert "5.0 GiB free" in output.out
+    assert reason in output.err
+
+
 def test_rows_print_as_a_property_table_with_full_cids() -> None:
     answer = {"rows": [NODE], "cursor": None, "truncated": False, "statistics": STATISTICS}
     text = printed(print_result, answer)

@@ -17,7 +17,12 @@ from rich.segment import Segment
 
 from kotoba_client import AsyncClient, KotobaError, Resolved
 from kotoba_client.values import spell_non_finite, to_json
-from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
+from kotoba_server.cli.commands.tables import (
+    print_events_line,
+    print_result,
+    print_status,
+    print_usage,
+)
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.credentials import credentials
 from kotoba_server.connection.database import database, program
@@ -46,14 +51,29 @@ _CYPHER: Final = re.compile(
 """The start of a Cypher statement."""
 
 
-def status(url: str, *, as_json: bool) -> None:
-    """Show members, leaders, partitions and health."""
+def status(url: str, *, as_json: bool, detail: bool = False) -> None:
+    """Show members, leaders, partitions and health; with ``detail``, the servers' usage too."""
     answer = request(url, "GET", "/v1/status")
     health = request(url, "GET", "/v1/health", accept=(503,))
+    usage, obstacle = _usage(url) if detail else (None, None)
     if as_json:
-        print_json({**answer, "health": health})
+        print_json({**answer, "health": health, **({"usage": usage} if detail else {})})
     else:
         print_status(console(), answer, health)
+        if usage is not None:
+            print_usage(console(), usage)
+    if obstacle is not None:
+        print(f"no details: {obstacle}", file=sys.stderr)
+
+
+def _usage(url: str) -> tuple[dict[str, Any] | None, str | None]:
+    """Return the usage of the servers, or why this server does not report it."""
+    answer = request(url, "GET", "/v1/usage", accept=(403, 404, 503))
+    if "servers" in answer:
+        return answer, None
+    if answer.get("status") == 404:
+        return None, "this server's release does not report them; ask one of 0.9.0 or later"
+    return None, _CODE.sub("", str(answer.get("detail")))
 
 
 def query(

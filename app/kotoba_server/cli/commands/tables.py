@@ -17,9 +17,10 @@ from cluster_core.common.versioning import levels
 from kotoba_client.temporal import KINDS
 from kotoba_server.connection.database import cluster_program
 
-__all__ = ["print_events_line", "print_result", "print_rows", "print_status", "size"]
+__all__ = ["print_events_line", "print_result", "print_rows", "print_status", "print_usage", "size"]
 
 _STATE_STYLE: Final = {"active": "green", "suspected": "yellow", "failed": "red"}
+_DISK_STYLE: Final = {"ok": "green", "nearly_full": "yellow"}
 _ESCAPES: Final = str.maketrans({"\t": "\\t", "\n": "\\n", "\r": "\\r"})
 _GAP: Final = 2
 _VALUE_WIDTH: Final = 60
@@ -80,6 +81,28 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
     used, free = storage["disk_bytes"], storage["disk_free_bytes"]
     space = f"{size(used)} used, {size(free)} free" if used or free else "the store is not open"
     console.print(f"{status['node_id']}: storage {storage['state']}, {space}")
+
+
+def print_usage(console: Console, usage: dict[str, Any]) -> None:
+    """Print the release, disk and memory of each server. Unknown figures stay empty."""
+    table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
+    for name in ("server", "release", "disk"):
+        table.add_column(name)
+    for name in ("store", "free", "memory", "budget"):
+        table.add_column(name, justify="right")
+    for server in usage["servers"]:
+        state = server["disk_state"]
+        sizes = ("disk_bytes", "disk_free_bytes", "memory_bytes", "memory_budget_bytes")
+        table.add_row(
+            Text(server["node_id"]),
+            Text(server["version"]),
+            Text(state.replace("_", " "), _DISK_STYLE.get(state, "red")),
+            *("" if server.get(name) is None else size(server[name]) for name in sizes),
+        )
+    console.print()
+    _print_whole(console, table)
+    if usage["unreachable"]:
+        console.print(Text(f"no response from {', '.join(usage['unreachable'])}", "yellow"))
 
 
 def _print_whole(console: Console, table: Table) -> None:
