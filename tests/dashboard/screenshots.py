@@ -107,7 +107,7 @@ async def load(urls: Sequence[str], library: Path) -> None:
 
 @contextmanager
 def somebody_writing(urls: Sequence[str]) -> Iterator[None]:
-    """Update run counters of functions in the background, so that the charts show activity."""
+    """Update run counters and read a module in the background, so that the charts show activity."""
     is_over = threading.Event()
 
     def write() -> None:
@@ -117,6 +117,7 @@ def somebody_writing(urls: Sequence[str]) -> Iterator[None]:
                 if is_over.wait(PAUSE_S):
                     return
                 db.update_node(function.cid, {"runs": i})
+                db.cypher("MATCH (m:Module {name: $name}) RETURN m.rank", {"name": MODULE})
 
     writer = threading.Thread(target=write)
     writer.start()

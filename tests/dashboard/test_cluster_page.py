@@ -34,7 +34,8 @@ def page(visitor: Visitor, cluster: LocalCluster) -> Any:
 
 def member(page: Any, name: str) -> Any:
     """Return the member's row in the partition map."""
-    return page.get_by_role("row").filter(has=page.get_by_role("rowheader", name=name))
+    placement = page.get_by_role("region", name="Servers and their partitions")
+    return placement.get_by_role("row").filter(has=page.get_by_role("rowheader", name=name))
 
 
 def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
@@ -44,6 +45,7 @@ def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
     cluster.kill("node3")
     expect(health).to_contain_text(re.compile("node3 (is down|does not answer)"))
     expect(member(page, "node3")).to_contain_text("does not answer")
+    expect(page.get_by_role("region", name="Resource usage")).to_contain_text("Last heard")
     expect(health).to_contain_text("node3 is down. Reads and writes go on.")
     replicas = page.locator("section", has=page.get_by_role("heading", name="Partition"))
     expect(replicas.get_by_role("button", name="Make leader")).to_have_count(1)

@@ -32,7 +32,7 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
     expect(reader.get_by_role("alert")).to_contain_text("unknown")
     sign_in(reader, secret)
     expect(reader.get_by_role("region", name="Health")).to_be_visible()
-    expect(reader.get_by_role("rowheader", name="node1")).to_be_visible()
+    expect(reader.get_by_role("rowheader", name="node1")).to_have_count(2)  # usage and placement
     expect(keys(reader)).to_have_count(0)
     expect(reader.get_by_role("heading", name="Backups")).to_have_count(0)
     expect(reader.get_by_role("button", name="Pause moves")).to_have_count(0)

@@ -55,7 +55,7 @@ def test_a_member_is_removed_reinstated_and_replaced(
     page.get_by_role("button", name="Pause moves").click()
     expect(page.get_by_role("button", name="Resume moves")).to_be_visible()
     for name in ("node3", "node4"):  # a confirmation must not carry over to the next server
-        page.get_by_role("rowheader", name=name).get_by_role("button").click()
+        page.get_by_role("rowheader", name=name, exact=True).get_by_role("button").click()
         page.get_by_role("button", name=f"Remove {name}").click()
     panel = page.get_by_role("region", name="node4")
     panel.get_by_role("button", name="Remove", exact=True).click()

@@ -70,3 +70,5 @@ def test_a_restricted_user_explores_the_visible_graph(visitor, tmp_path):
         expect(page.get_by_role("main")).to_contain_text(text)
         expect(page.get_by_role("alert")).to_have_count(0)
         expect(page.get_by_text("salary")).to_have_count(0)
+    expect(page.get_by_role("main")).to_contain_text("only to users who may read all databases")
+    expect(page.get_by_role("region", name="Resource usage")).to_have_count(0)

@@ -6,6 +6,7 @@ import { watchChanges } from "./activity/changes.js";
 import { watchLatency } from "./activity/latency.js";
 import { App } from "./app.js";
 import { findRole, isRefusal, watchCluster } from "./cluster/live.js";
+import { watchUsage } from "./cluster/usage.js";
 import { watchDatabases } from "./databases.js";
 import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
@@ -30,6 +31,7 @@ function start(): void {
   watchDatabases();
   watchSelection();
   watchLatency();
+  watchUsage();
   editorDatabase.subscribe(() => void countUsed());
   void watchChanges();
   void findRole();

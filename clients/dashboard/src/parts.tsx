@@ -16,6 +16,12 @@ export function count(amount: number, thing: string): string {
   return `${number(amount)} ${thing}${amount === 1 ? "" : "s"}`;
 }
 
+export function sizeOf(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(bytes, 1)) / 10));
+  const unit = ["B", "KiB", "MiB", "GiB", "TiB"][power];
+  return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)} ${unit}`;
+}
+
 /** True if the key went to a text field or the editor, so that it is not a shortcut. */
 export function isTyping({ target }: KeyboardEvent): boolean {
   return target instanceof Element && target.matches("input, textarea, select, .editor");

@@ -35,7 +35,8 @@ export const beat = signal(0);
 /** Ring buffers of changes per second, for each leader and (under `""`) for the whole cluster. */
 class Rates {
   readonly #counts = new Map<string, Uint32Array>();
-  #second = Math.floor(Date.now() / 1_000);
+  readonly #opened = Math.floor(Date.now() / 1_000);
+  #second = this.#opened;
 
   add(leader: string): void {
     this.turn();
@@ -60,27 +61,29 @@ class Rates {
     this.#second = now;
   }
 
-  /** Returns the counts oldest first, without the current, incomplete second. */
-  inOrder(name: string): number[] {
+  /** Returns the counts of whole seconds, oldest first. Those before the page opened are null. */
+  inOrder(name: string): (number | null)[] {
     const counts = this.of(name);
-    return Array.from(
-      { length: SECONDS - 1 },
-      (_, i) => counts[(this.#second + 1 + i) % SECONDS] ?? 0,
-    );
+    return Array.from({ length: SECONDS - 1 }, (_, i) => {
+      const second = this.#second - SECONDS + 1 + i;
+      return second > this.#opened ? (counts[second % SECONDS] ?? 0) : null;
+    });
   }
 }
 
 const rates = new Rates();
 
 /** Returns the number of changes in each second, newest last. */
-export function rateOf(member = ""): number[] {
+export function rateOf(member = ""): (number | null)[] {
   return rates.inOrder(member);
 }
 
 /** Returns the changes per second, averaged over the last five seconds. */
 export function rateNow(member = ""): number {
-  const recent = rateOf(member).slice(-5);
-  return recent.reduce((sum, one) => sum + one, 0) / recent.length;
+  const recent = rateOf(member)
+    .slice(-5)
+    .filter((count) => count !== null);
+  return recent.reduce((sum, one) => sum + one, 0) / Math.max(recent.length, 1);
 }
 
 let waiting: Change[] = [];

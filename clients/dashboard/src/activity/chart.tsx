@@ -6,6 +6,8 @@ import { FONT } from "../picture/style.js";
 import { colours, isDark } from "../theme.js";
 import { SECONDS } from "./changes.js";
 
+const NARROW_PX = 340;
+
 interface Series {
   /** Newest last. Null is a gap. */
   readonly values: readonly (number | null)[];
@@ -19,19 +21,20 @@ export interface Mark {
   readonly isTrouble: boolean;
 }
 
-/** A chart with both scales. The values are `stepS` seconds apart. */
+/** A chart with both scales. The values are `stepS` seconds apart. A compact one has no marks. */
 export function Chart({
   stepS,
   marks = [],
+  isCompact = false,
   ...series
-}: Series & { stepS: number; marks?: readonly Mark[] }) {
+}: Series & { stepS: number; marks?: readonly Mark[]; isCompact?: boolean }) {
   const shownMarks = useRef(marks);
   shownMarks.current = marks;
   const options = (): Partial<uPlot.Options> => {
     const { line, fill, quietText, quietEdge } = colours();
     const axis = { stroke: quietText, font: `11px ${FONT}`, ticks: { show: false } };
     return {
-      padding: [20, 14, 0, 0],
+      padding: [isCompact ? 8 : 20, 14, 0, 0],
       scales: {
         x: { time: false, range: [-SECONDS, 0] },
         y: { range: (_, __, most) => [0, uPlot.rangeNum(0, Math.max(most || 0, 1), 0.1, true)[1]] },
@@ -41,20 +44,42 @@ export function Chart({
           ...axis,
           size: 24,
           incrs: [60],
-          space: 30,
+          space: isCompact ? 20 : 30,
           grid: { show: false },
-          values: (_, seconds) => seconds.map((one) => (one ? `−${-one / 60} min` : "now")),
+          values: (plot, seconds) => seconds.map((second) => timeLabel(second, plot.width)),
         },
-        { ...axis, size: 52, grid: { stroke: quietEdge, width: 1 } },
+        {
+          ...axis,
+          size: isCompact ? 44 : 52,
+          space: isCompact ? 22 : 30,
+          grid: { stroke: quietEdge, width: 1 },
+        },
       ],
       series: [
         {},
-        { stroke: line, fill, width: 1.25, points: { show: stepS > 1, size: 4, fill: line } },
+        {
+          stroke: line,
+          fill,
+          width: 1.25,
+          points: { show: true, filter: isolated, size: 4, fill: line },
+        },
       ],
       hooks: { draw: [(plot) => drawMarks(plot, shownMarks.current)] },
     };
   };
   return <Plot {...series} stepS={stepS} options={options} />;
+}
+
+/** A narrow chart labels only every other minute. */
+function timeLabel(second: number, width: number): string {
+  if (second === 0) return "now";
+  return width < NARROW_PX && second % 120 ? "" : `−${-second / 60} min`;
+}
+
+/** Returns the indexes of the values between two gaps, which a line cannot show. */
+function isolated({ data: [, values = []] }: uPlot): number[] {
+  const isGap = (i: number): boolean => (values[i] ?? null) === null;
+  return Array.from(values, (_, i) => i).filter((i) => !isGap(i) && isGap(i - 1) && isGap(i + 1));
 }
 
 /** A chart without axes, from 0 to `most`. The values are one second apart. */

@@ -5,7 +5,7 @@ import type { Backup, BackupJob, BackupJobsAnswer } from "kotoba-client";
 import { useEffect } from "preact/hooks";
 import { client, pageDatabase } from "../client.js";
 import { hasDatabases, listedDatabase } from "../databases.js";
-import { Command, Confirm, number } from "../parts.js";
+import { Command, Confirm, number, sizeOf } from "../parts.js";
 import { durationOf } from "./member.js";
 
 const EVERY_MS = 1_000;
@@ -196,10 +196,4 @@ function NewBackup({
       <button type="submit">Start</button>
     </form>
   );
-}
-
-function sizeOf(bytes: number): string {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(bytes, 1)) / 10));
-  const unit = ["B", "KiB", "MiB", "GiB", "TiB"][power];
-  return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)} ${unit}`;
 }

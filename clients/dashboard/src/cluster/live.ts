@@ -20,7 +20,7 @@ import { client, credentials, onTrouble } from "../client.js";
 const EVERY_MS = 1_000;
 const EXAMINED_EVERY_MS = 4_000;
 /** Poll timeout: longer than a normal response, but short enough to show a failure promptly. */
-const PATIENCE_MS = 2_500;
+export const PATIENCE_MS = 2_500;
 const HANDOVER_MS = 900;
 const HAPPENED_MAX = 200;
 

@@ -1,4 +1,4 @@
-/** Cluster page: servers, replica placement, write rates and recent events. */
+/** Cluster page: load, servers, replica placement, write rates and recent events. */
 
 import { signal, useSignal } from "@preact/signals";
 import type { ListedMember, Partition } from "kotoba-client";
@@ -18,9 +18,11 @@ import {
   issues,
   refresh,
 } from "./live.js";
+import { LoadCharts } from "./load.js";
 import { startCommand } from "./member.js";
 import { cellOf, MemberMap } from "./map.js";
 import { isPanelOpen } from "./panel.js";
+import { Servers } from "./servers.js";
 import { sayEvents } from "./story.js";
 import { isSilent, sentence } from "./verdict.js";
 
@@ -31,6 +33,8 @@ export function ClusterPage() {
   return (
     <div class={`cluster ${isPanelOpen() ? "with-panel" : ""}`}>
       <Notes known={known} />
+      <LoadCharts members={known.members} />
+      <Servers known={known} />
       <MemberMap
         known={known}
         chosen={chosen.value}
@@ -166,7 +170,10 @@ function entriesText(entries: number | null): string {
 function RatesCard({ members }: { members: readonly ListedMember[] }) {
   if (isFeedForbidden.value) return null;
   beat.value;
-  const most = Math.max(1, ...members.flatMap(({ node_id }) => rateOf(node_id)));
+  const most = Math.max(
+    1,
+    ...members.flatMap(({ node_id }) => rateOf(node_id).map((rate) => rate ?? 0)),
+  );
   return (
     <section>
       <h2>
