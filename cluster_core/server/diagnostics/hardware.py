@@ -108,11 +108,12 @@ def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
     for node, report in sorted(facts.reports.items()):
         if is_disk_nearly_full(report) and facts.disks.get(node, "ok") == "ok":
             name, free = name_of(node), report.disk_free_bytes
+            left = f"{free / (1 << 30):.1f} GiB" if free >= 1 << 30 else f"{free >> 20} MiB"
             action, command = make_room(facts, name)
             yield Issue(
                 code="disk_nearly_full",
                 severity="warning",
-                summary=f"the disk of {name} has {free / (1 << 30):.1f} GiB left",
+                summary=f"the disk of {name} has {left} left",
                 action=action,
                 command=command,
                 nodes=[name],

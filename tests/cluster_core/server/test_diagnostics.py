@@ -272,7 +272,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         with_report("node2", disk_bytes=0, disk_free_bytes=GIB // 2),
-        [("warning", "disk_nearly_full", "the disk of node2 has 0.5 GiB left")],
+        [("warning", "disk_nearly_full", "the disk of node2 has 512 MiB left")],
     ),
     *(
         (
