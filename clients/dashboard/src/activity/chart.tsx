@@ -135,6 +135,7 @@ function drawMarks(plot: uPlot, marks: readonly Mark[]): void {
   ctx.save();
   ctx.font = `600 ${12 * ratio}px ${FONT}`;
   ctx.textBaseline = "top";
+  ctx.textAlign = "left"; // the axis has left it at "right"
   for (const { x, text: words, isTrouble } of placed) {
     ctx.fillStyle = isTrouble ? trouble : text;
     ctx.fillRect(x, 0, ratio, bbox.top + bbox.height);
