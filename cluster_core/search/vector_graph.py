@@ -103,6 +103,20 @@ class Graph:
         keys = np.concatenate([EMPTY, *(it.keys.view(np.int64) for it in found)])
         return keys.take(np.concatenate([EMPTY, *(it.distances for it in found)]).argsort())
 
+    def nearest_to_each(self, vectors: Array, count: int) -> Array:
+        """Return a row of keys for each vector, as :meth:`nearest` would. A gap is -1."""
+        encoded, keys, distances = self._encoded(vectors), [], []
+        for segment in self._segments:
+            with self._lock:
+                found = segment.search(encoded, count, threads=1)
+            # For a single vector, usearch returns only the matches, and no counts.
+            counts = np.reshape(getattr(found, "counts", len(found)), (-1, 1))
+            is_found = np.arange(found.keys.shape[-1]) < counts
+            keys.append(np.where(is_found, found.keys.view(np.int64), -1))
+            distances.append(np.where(is_found, found.distances, np.inf))
+        order = np.hstack(distances).argsort(axis=1, kind="stable")
+        return np.take_along_axis(np.hstack(keys), order, axis=1)
+
     def save(self, stem: Path) -> None:
         for number, segment in enumerate(self._segments):
             with self._lock:

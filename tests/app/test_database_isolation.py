@@ -323,7 +323,7 @@ ARGUMENTS = {
 }
 
 
-PROJECT = "CALL gds.graph.project('Item', '*', '*')"
+PROJECT = "CALL gds.graph.project('Item', '*', '*', {nodeProperties: {size: {defaultValue: 1}}})"
 """Makes the named graph that :func:`call_of` uses. ``gds.graph.drop`` drops it."""
 
 
@@ -333,9 +333,11 @@ def gds_call_of(name) -> str | None:
         return None
     algorithm, mode, _ = found.groups()
     options = ["embeddingDimension: 2"] if algorithm == "fastRP" else []
+    options += ["nodeProperties: 'size'"] if algorithm == "knn" else []
     if mode in ("write", "mutate"):
         options.append(f"{mode}Property: '{algorithm}'")
-        options += [f"{mode}RelationshipType: 'LIKE'"] if algorithm == "nodeSimilarity" else []
+        if algorithm in ("nodeSimilarity", "knn"):
+            options.append(f"{mode}RelationshipType: '{algorithm}'")
     return f"CALL {name}('Item', {{{', '.join(options)}}})"
 
 

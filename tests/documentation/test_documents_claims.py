@@ -154,6 +154,7 @@ CLAIMS: Final = (
     Claim("docs/use/expiry.md", "documentation/test_expiry_document.py", None, "cypher", count=4),
     Claim("docs/use/folders.md", _FOLDERS, language="python", count=2),
     Claim("docs/use/folders.md", "installed/test_other_libraries.py", language="py", count=1),
+    Claim("docs/use/gds.md", "libraries/test_libraries.py", language="python", count=1),
     Claim("docs/use/load-csv.md", _LOAD_CSV, language="cypher", count=1),
     Claim("docs/use/plugins.md", _PLUGINS, language="cypher", count=4),
     Claim("docs/use/plugins.md", _PLUGINS, language="py", count=6),

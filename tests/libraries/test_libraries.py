@@ -18,7 +18,7 @@ import pytest
 from neo4j import GraphDatabase
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
-from tests.documents import ROOT
+from tests.documents import ROOT, programs_of
 from tests.libraries.packages import NODE_BIN, exclusively, node_modules
 from tests.routing import wait_routed
 
@@ -110,6 +110,13 @@ def run_library(package, url, folder):
 @pytest.mark.parametrize("package", [*LIBRARIES, *JAVASCRIPT_LIBRARIES])
 def test_a_program_written_for_neo4j_works(package, url, tmp_path):
     run_library(package, url, tmp_path)
+
+
+def test_graphdatascience_runs_the_example_of_its_guide(url, tmp_path):
+    ((program, printed),) = programs_of(ROOT / "docs/use/gds.md")
+    login = f"url, auth = {url!r}, ('neo4j', {KEY!r})\n"
+    command = [interpreter_with("graphdatascience"), "-c", login + program]
+    assert run_program(command, url, tmp_path) == printed
 
 
 @pytest.mark.parametrize("version", ["4.0", "4.1", "4.2", "4.3"])

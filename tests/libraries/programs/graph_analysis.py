@@ -57,6 +57,13 @@ for (address,) in query("""
 assert gds.graph.node_properties.write(graph, {"wcc": "kitchen"}).properties_written == 10
 assert gds.graph.node_properties.drop(graph, ["wcc"]).properties_removed == 10
 
+alike = {"node_properties": ["i", {"fast_rp": "EUCLIDEAN"}], "top_k": 2}
+assert len(gds.knn.stream(graph, **alike)) == gds.knn.stats(graph, **alike).similarity_pairs == 20
+assert gds.knn.estimate(graph, **alike).bytes_max > 0
+assert gds.knn.write(graph, "ALIKE", "score", **alike).relationships_written == 20
+assert gds.knn.mutate(graph, "ALIKE", "score", **alike).did_converge
+assert gds.graph.relationships.drop(graph, "ALIKE").deleted_relationships == 20
+
 first, second = (gds.util.find_node_id(["Cook"], {"i": i}) for i in (0, 1))
 dijkstra, weighted = gds.shortest_path.dijkstra, {"relationship_weight_property": "times"}
 assert dijkstra.stream(graph, first, [second], **weighted).totalCost.tolist() == [3]

@@ -113,6 +113,7 @@ _ALGORITHMS: Final = lines(f"""
     …¦localClusteringCoefficient¦triangleCount¦wcc».write('g', {{writeProperty: 'score'}})
     fastRP.write('g', {{writeProperty: 'score', embeddingDimension: 4}})
     nodeSimilarity.write('g', {{{_LINKED}, writeProperty: 'score'}})
+    knn.write('g', {{{_LINKED}, writeProperty: 'score', nodeProperties: 'n'}})
     «allShortestPaths.dijkstra.write('g', {{¦shortestPath.dijkstra.write('g', {{targetNode: b, »
     …sourceNode: a, {_LINKED}}})
     graph.«nodeLabel.write('g', 'Found', {{nodeFilter: '*'}})

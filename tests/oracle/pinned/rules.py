@@ -3,6 +3,7 @@
 1. Where 0.7.0 or 0.8.0 reliably agrees with Neo4j, so must the pinned result. A release is
    reliable if it agrees in every run, and on every input of the statement.
 2. Elsewhere it is that of 0.8.0, unless it equals Neo4j's or a remedy changes it.
+3. Neither applies to a call of a procedure that both Neo4j and 0.8.0 lack, once it succeeds.
 
 The first rule and the remedy for links to later rows contradict each other in one shape: a pattern
 after ``UNWIND [1, 2]``. Neo4j finds the next row's node for the last item only. If a statement
@@ -29,6 +30,7 @@ UNCHANGED: Final = "as in 0.8.0"
 BROKEN: Final = "broken rule: "
 """Begins a verdict that fails the check. Any other names a change."""
 _FINDS_ALL: Final = "a loader finds all rows that a list refers to"
+_NO_PROCEDURE: Final = "Neo.ClientError.Procedure.ProcedureNotFound"
 _CONTRADICTED: Final = "UNWIND [1, 2] AS ahead"
 _AFTER_A_LIST: Final = r"CALL apoc.*( UNWIND .*(MATCH|MERGE) \(|WHERE other.id IN row.links)"
 
@@ -48,6 +50,8 @@ def verdicts_of(entries: Iterable[Entry]) -> Iterator[tuple[Entry, str]]:
 
 def verdict_of(entry: Entry, inputs: Sequence[Entry]) -> str:
     """Judge an entry. ``inputs`` are all entries of its statement."""
+    if _calls_a_new_procedure(entry):
+        return "a procedure is new"
     change, text = UNCHANGED, texts_of(entry.case)
     for size, aspect in enumerate(Result._fields, 1):
         pinned, last, neo4j = (_seen(entry, server, size) for server in (PINNED, LAST, NEO4J))
@@ -66,6 +70,17 @@ def verdict_of(entry: Entry, inputs: Sequence[Entry]) -> str:
         elif is_new:
             return f"{BROKEN}{aspect} differs from {LAST}"
     return change
+
+
+def _calls_a_new_procedure(entry: Entry) -> bool:
+    def answers(at: int, *servers: str) -> set[str]:
+        return {run.returned[at] for server in servers for run in entry.runs[server]}
+
+    return any(
+        answers(at, NEO4J, LAST) == {_NO_PROCEDURE}
+        and not any(answer.startswith("Neo.") for answer in answers(at, PINNED))
+        for at in range(len(entry.case.statements))
+    )
 
 
 def _seen(entry: Entry, server: str, size: int) -> set[tuple]:

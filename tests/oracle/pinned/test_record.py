@@ -74,6 +74,11 @@ def test_the_rules_find_the_wrong_results_of_the_last_release(entries):
     }
 
 
+def test_only_procedures_that_the_last_release_lacks_count_as_new(entries):
+    new = {entry.case.topic for entry, verdict in verdicts_of(entries) if "is new" in verdict}
+    assert new == {"gds.knn.write"}
+
+
 def test_the_record_calls_every_procedure_that_writes(entries):
     """Add a new one to ``procedures.py``, and run the command with ``--seed 0 --write``."""
     called = {name for e in entries for name in re.findall(r"CALL ([\w.]+)", texts_of(e.case))}

@@ -11,7 +11,7 @@ from cluster_core.algorithms.graph import EdgeList
 from cluster_core.algorithms.steps import Steps, array_work, run_steps
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.procedures.algo.options import Options
-from cluster_core.cypher.procedures.algo.subgraph import Subgraph
+from cluster_core.cypher.procedures.algo.subgraph import Shape, Subgraph
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.values import Datum, Kind
 
@@ -67,6 +67,8 @@ class Job(NamedTuple):
     """The options that name nodes."""
     feature_bytes: Callable[[Subgraph], int] | None = None
     """Bounds the further memory that depends on node properties."""
+    column_bytes: Callable[[int, Mapping[str, Shape]], int] = lambda _nodes, _shapes: 0
+    """The same from the number of nodes and the shapes of their properties, for estimates too."""
 
 
 class Algorithm(NamedTuple):
@@ -89,7 +91,8 @@ async def run_job(call: Invocation, job: Job, subgraph: Subgraph) -> Any:
         name: await subgraph.indexes_of(call, given, name) for name, given in job.nodes.items()
     }
     graph = await _oriented(call, subgraph, job.orientation)
-    call.keep(job.size_bytes(graph) + (job.feature_bytes(subgraph) if job.feature_bytes else 0))
+    size = job.size_bytes(graph) + job.column_bytes(graph.nodes, subgraph.shapes())
+    call.keep(size + (job.feature_bytes(subgraph) if job.feature_bytes else 0))
     return await run_steps(job.steps(Input(subgraph, graph, nodes)))
 
 

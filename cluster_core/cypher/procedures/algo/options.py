@@ -89,6 +89,11 @@ class Options:
             raise argument_error(f"the option `{name}` must be {bounds}, not {value}")
         return value if value is None else float(value)
 
+    def fraction(self, name: str, default: float) -> float:
+        if not 0 <= (value := self.value(name, Kind.NUMBER, default)) <= 1:
+            raise argument_error(f"the option `{name}` must be from 0 to 1, not {value}")
+        return float(value)
+
     def choice(self, name: str, choices: Sequence[str]) -> str:
         """Return one of the upper-case ``choices``. The first is the default."""
         value: str = self.value(name, Kind.STRING, choices[0]).upper()

@@ -8,7 +8,7 @@ the server, and the searches enter the read set.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
@@ -26,6 +26,7 @@ from cluster_core.cypher.values import Datum, Node, Relationship
 __all__ = [
     "NODES_AT_A_TIME",
     "NODE_BYTES",
+    "Shape",
     "Subgraph",
     "SubgraphBuilder",
     "checked_weights",
@@ -38,6 +39,14 @@ L = TypeVar("L", bound=tuple[Any, ...])
 NODE_BYTES: Final = 48
 """The memory that reading a node takes."""
 NODES_AT_A_TIME: Final = 8_192
+
+
+class Shape(NamedTuple):
+    """What decides the size of a node property."""
+
+    width: int = 1
+    """The numbers of each node."""
+    is_float: bool = True
 
 
 class Subgraph:
@@ -110,6 +119,14 @@ class Subgraph:
 
     def features(self, names: Sequence[str], rows: slice = slice(None)) -> Array:
         """Return a row of these numeric properties for each node in ``rows``."""
+        raise argument_error("node properties need a named graph: use gds.graph.project()")
+
+    def shapes(self) -> dict[str, Shape]:
+        """Return the shape of each node property."""
+        return {}
+
+    def column(self, name: str) -> tuple[Array, Array]:
+        """Return a node property in 64 bits, and a mask of its missing numbers and padding."""
         raise argument_error("node properties need a named graph: use gds.graph.project()")
 
     def seeds(self, name: str) -> Array:

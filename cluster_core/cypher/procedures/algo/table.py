@@ -49,12 +49,13 @@ from cluster_core.cypher.procedures.algo.jobs import (
     NodeValues,
     distribution,
 )
+from cluster_core.cypher.procedures.algo.knn import knn_job
 from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["BFS", "BY_NODE", "DIJKSTRA", "NODE_SIMILARITY", "TRIANGLES"]
+__all__ = ["BFS", "BY_NODE", "DIJKSTRA", "KNN", "NODE_SIMILARITY", "TRIANGLES"]
 
 _NODE_OR_ID: Final = Kind.NODE | Kind.INTEGER | Kind.STRING
 _FACTOR_MAX: Final = 1e6
@@ -591,6 +592,16 @@ NODE_SIMILARITY: Final = Algorithm(
         *("topK", "bottomK", "topN", "bottomN", "useComponents"),
     ),
     summary={"nodesCompared": _I, "similarityPairs": _I, "similarityDistribution": _M},
+)
+KNN: Final = Algorithm(
+    "knn",
+    "The pairs of nodes with the most similar properties.",
+    knn_job,
+    (
+        *("nodeProperties", "topK", "similarityCutoff", "sampleRate", "randomSeed"),
+        *("deltaThreshold", "maxIterations", "randomJoins", "initialSampler", "perturbationRate"),
+    ),
+    summary={**NODE_SIMILARITY.summary, **_PROGRESS, "nodePairsConsidered": _I},
 )
 DIJKSTRA: Final = Algorithm(
     "dijkstra",

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, Generic, TypeVar
 
 import numpy as np
+from numpy.typing import DTypeLike
 
 from cluster_core.algorithms.graph import WEIGHT_MAX, EdgeList
 from cluster_core.algorithms.seeds import SEED_MAX
@@ -19,7 +20,7 @@ from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
 from cluster_core.cypher.procedures.algo.jobs import distribution
 from cluster_core.cypher.procedures.algo.options import Selection
-from cluster_core.cypher.procedures.algo.subgraph import NODE_BYTES, Subgraph
+from cluster_core.cypher.procedures.algo.subgraph import NODE_BYTES, Shape, Subgraph
 from cluster_core.cypher.procedures.arguments import elements_of
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.semantics.ids import integer_id
@@ -43,6 +44,7 @@ __all__ = [
     "require_known",
     "select",
     "selection_bytes",
+    "shape_of",
     "values_of",
 ]
 
@@ -167,6 +169,10 @@ def is_missing(values: Array) -> Array:
     return np.asarray(missing_items(values[:, :1]).any(axis=1))
 
 
+def shape_of(dimensions: Sequence[int], dtype: DTypeLike) -> Shape:
+    return Shape(max(dimensions[1:], default=1), np.dtype(dtype).kind == "f")
+
+
 def values_of(column: Array) -> list[Datum]:
     """Convert to Cypher values. A missing list is null."""
     values: list[Datum] = column.tolist()
@@ -274,6 +280,17 @@ class Selected(Subgraph):
             if missing_items(column).any():
                 raise argument_error(f"the lists in the property `{name}` differ in length")
         return np.column_stack(columns)
+
+    def shapes(self) -> dict[str, Shape]:
+        return {name: shape_of(it.shape, it.dtype) for name, it in self.whole.properties.items()}
+
+    def column(self, name: str) -> tuple[Array, Array]:
+        require_known([name], self.whole.properties, "node property")
+        column = self.whole.properties[name]
+        if len(self.nodes_in_whole) < len(column):
+            column = column[self.nodes_in_whole]
+        column = column.astype(np.float64 if column.dtype.kind == "f" else np.int64, copy=False)
+        return column, missing_items(column)
 
     def seeds(self, name: str) -> Array:
         require_known([name], self.whole.properties, "node property")

@@ -10,6 +10,7 @@ import numpy as np
 from cluster_core.common.named_graphs import GraphEntry
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.options import Options
+from cluster_core.cypher.procedures.algo.subgraph import Shape
 from cluster_core.cypher.procedures.gds import catalog
 from cluster_core.cypher.procedures.gds.calls import (
     ESTIMATE,
@@ -19,6 +20,7 @@ from cluster_core.cypher.procedures.gds.calls import (
     one_row,
     size_text,
 )
+from cluster_core.cypher.procedures.gds.graph import shape_of
 from cluster_core.cypher.procedures.gds.projection import (
     ANY_FORM,
     Projection,
@@ -84,15 +86,22 @@ async def _size(
     )
 
 
-async def projected_size(call: Invocation, graph: Datum, username: str | None) -> tuple[int, int]:
-    """Return the size of a named graph, or of the projection that a map describes."""
+async def projected_size(
+    call: Invocation, graph: Datum, username: str | None
+) -> tuple[int, int, dict[str, Shape]]:
+    """Return the size of a named graph, or of the projection that a map describes.
+
+    Only a named graph knows the shapes of its node properties.
+    """
     if type(graph) is not dict:
         schema = catalog.schema_of(await catalog.require(call, graph, username))
-        return schema.ids.shape[0], sum(map(catalog.relationship_count, schema.types.values()))
+        edges = sum(map(catalog.relationship_count, schema.types.values()))
+        shapes = {name: shape_of(it.shape, it.dtype) for name, it in schema.properties.items()}
+        return schema.ids.shape[0], edges, shapes
     names = "nodeProjection", "relationshipProjection"
     options = Options(graph, *_OPTIONS, *_SIZES, *names)
     projections = _projections(options, *(options.value(name, ANY_FORM, "*") for name in names))
-    return await _size(call, options, *projections)
+    return *await _size(call, options, *projections), {}
 
 
 async def _estimate(

@@ -29,6 +29,7 @@ from cluster_core.cypher.procedures.algo.table import (
     BFS,
     BY_NODE,
     DIJKSTRA,
+    KNN,
     NODE_SIMILARITY,
     TRIANGLES,
 )
@@ -163,7 +164,7 @@ async def _stream_pairs(run: _Run) -> Pages:
 
 
 async def _save_pairs(run: _Run) -> int:
-    firsts, seconds, similarities, _ = run.result
+    firsts, seconds, similarities = run.result[:3]
     return await run.save(Relationships(firsts, seconds, {run.target("Property"): similarities}))
 
 
@@ -178,6 +179,14 @@ _PAIRS: Final = _Form(
     ("RelationshipType", "Property"),
     _save_pairs,
     "relationshipsWritten",
+)
+_NEIGHBOURS: Final = _PAIRS._replace(
+    summary=lambda pairs: {
+        **_PAIRS.summary(pairs),
+        "ranIterations": min(pairs.compared, 1),
+        "didConverge": pairs.compared > 0,
+        "nodePairsConsidered": pairs.considered,
+    }
 )
 
 # Paths.
@@ -299,12 +308,13 @@ class _Mode:
 
     async def estimate(self, call: Invocation, graph: Datum, config: Datum) -> dict[str, Datum]:
         options, job = self.plan(config)
-        nodes, edges = await projected_size(call, graph, options.value("username", _S))
+        nodes, edges, shapes = await projected_size(call, graph, options.value("username", _S))
         shape = np.broadcast_to(np.int32(0), edges * (2 if job.orientation == "UNDIRECTED" else 1))
         weights = None if options.selection().weight is None else shape
         size = selection_bytes(nodes, edges) + job.size_bytes(
             EdgeList(nodes, shape, shape, weights)
         )
+        size += job.column_bytes(nodes, shapes)
         return estimate(call, self.algorithm.name, size, nodes, edges)
 
     def procedures(self) -> Iterator[Procedure]:
@@ -336,6 +346,7 @@ _SINGLE_SOURCE: Final = tuple(name for name in DIJKSTRA.options if name not in _
 _FORMS: Final = (
     *((algorithm, _VALUES) for algorithm in BY_NODE),
     (NODE_SIMILARITY, _PAIRS),
+    (KNN, _NEIGHBOURS),
     (BFS, _VISITS),
     (DIJKSTRA._replace(name="shortestPath.dijkstra"), _PATHS),
     (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_SINGLE_SOURCE), _PATHS),

@@ -304,7 +304,7 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
         ("algo.fastRP({})", "needs the option `embeddingDimension`"),
         ("algo.fastRP({embeddingDimension: 2, featureProperties: ['i']})", "need a named graph"),
         ("gds.alpha.scc.write('g')", "leave out the tier"),
-        ("gds.knn.stream('g')", "only a part of GDS"),
+        ("gds.node2vec.stream('g')", "only a part of GDS"),
         ("algo.wcc(graph.names())", "no composite databases"),
         ("genai.vector.encodeBatch([], 'p', {})", "compute embeddings in the application"),
         ("dbms.security.createUser('a', 'b')", "CREATE USER"),

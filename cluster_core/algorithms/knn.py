@@ -1,0 +1,235 @@
+"""K-nearest neighbours: the most similar nodes of each node, by the mean score of its properties.
+
+Scoring all pairs is exact, and takes quadratic time. In a large graph, one property alone can
+propose a few *candidates* for each node instead:
+
+- For a number, they are the adjacent nodes in sorted order, which is exact too.
+- For a vector, they come from an HNSW graph. Its search is widened until it reaches the wanted
+  recall on a sample of nodes. If that would cost more than scoring all pairs, all are scored.
+
+Candidates are scored like any other pair, so an approximate result has exact scores.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, NamedTuple, Protocol, TypeAlias
+
+import numpy as np
+
+from cluster_core.algorithms.graph import shuffled
+from cluster_core.algorithms.property_similarity import Measure, Numbers, Vectors, pages
+from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
+from cluster_core.columns.primitives.arrays import EMPTY, Array, spread
+
+__all__ = ["NO_NEIGHBOURS", "Neighbours", "Search", "knn", "knn_bytes"]
+
+_SEARCH_WIDTH: Final = 64
+"""The least number of neighbours that a search of the index keeps (HNSW's ``ef``)."""
+_PAIRS_PER_CANDIDATE: Final = 128
+"""Each unit of a search's width, with its share of the index, costs about so many scored pairs."""
+_SAMPLE_NODES: Final = 256
+_BLOCK_NODES: Final = 32
+_BLOCK_PAIRS: Final = 1 << 20
+"""With the previous, bounds the nodes that are scored against all others at a time."""
+_STEP_US: Final = 4_000
+
+_Best: TypeAlias = tuple[Array, Array]
+"""A row of neighbours for each of some nodes, best first, and their scores. A gap scores -1."""
+
+
+class VectorIndex(Protocol):
+    """An empty index for Euclidean distance, as ``search/vector_graph.py`` has it."""
+
+    @property
+    def step_size(self) -> int: ...
+    def cost(self, count: int) -> float: ...
+    def add(self, keys: Array, vectors: Array) -> None: ...
+    def nearest_to_each(self, vectors: Array, count: int) -> Array: ...
+
+
+class Search(NamedTuple):
+    per_node: int
+    cutoff: float
+    """Less similar pairs are left out."""
+    recall: float
+    seed: int
+    new_index: Callable[[int], VectorIndex]
+    """Takes the number of dimensions."""
+
+
+class Neighbours(NamedTuple):
+    firsts: Array
+    seconds: Array
+    similarities: Array
+    compared: int
+    """The number of nodes."""
+    considered: int
+    """The number of pairs that the result was chosen from."""
+
+
+NO_NEIGHBOURS: Final = Neighbours(EMPTY, EMPTY, np.zeros(0), 0, 0)
+
+
+def knn_bytes(nodes: int, count: int, widths: Sequence[int]) -> int:
+    """``widths`` has the numbers in each property. The measures and the index are not included."""
+    count = min(count, nodes)
+    block = min(min(nodes, _BLOCK_NODES) * nodes, _BLOCK_PAIRS + nodes)
+    node_items = min(2 * count + 1, nodes) * max(widths)
+    candidates = min(nodes * node_items, STEP_ITEMS + node_items)
+    return 64 * nodes * (2 + count) + 56 * block + 32 * candidates
+
+
+def knn(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[Neighbours]:
+    """Return pairs by their first node and then by rank. There must be at least two nodes."""
+    count = min(search.per_node, nodes - 1)
+    shortlist = yield from _shortlist(measures, nodes, search)
+    if shortlist is None:
+        best = yield from _among_all(measures, nodes, np.arange(nodes), count)
+    else:
+        best = yield from _among_candidates(shortlist, np.arange(nodes), count)
+    seconds, scores = best
+    is_kept = scores >= search.cutoff
+    firsts = np.arange(nodes, dtype=np.int32).repeat(is_kept.sum(axis=1))
+    considered = nodes * (nodes - 1 if shortlist is None else shortlist.size)
+    return Neighbours(firsts, seconds[is_kept], scores[is_kept], nodes, considered)
+
+
+# Ranking.
+
+
+def _among_all(measures: Sequence[Measure], nodes: int, chosen: Array, count: int) -> Steps[_Best]:
+    seconds, best = np.empty((len(chosen), count), np.int32), np.empty((len(chosen), count))
+    size = min(1 + _BLOCK_PAIRS // nodes, _BLOCK_NODES)
+    for begin in range(0, len(chosen), size):
+        block = chosen[page := slice(begin, begin + size)]
+        scores = yield from measures[0].score_all(block)
+        for measure in measures[1:]:
+            scores += yield from measure.score_all(block)
+        scores /= len(measures)
+        scores[np.arange(len(block)), block] = -1
+        seconds[page], best[page] = _highest(scores, count)
+        yield array_work(scores.size + 10 * count * len(block))
+    return seconds, best
+
+
+def _highest(scores: Array, count: int) -> _Best:
+    """Return the columns of each row's highest scores, and those. Ties go to the first column."""
+    least = np.partition(scores, -count, axis=1)[:, -count, None]
+    is_chosen = scores >= least
+    for row in ((excess := is_chosen.sum(axis=1) - count) > 0).nonzero()[0].tolist():
+        is_chosen[row, (scores[row] == least[row]).nonzero()[0][-excess[row] :]] = False
+    columns = (np.flatnonzero(is_chosen) % scores.shape[1]).reshape(-1, count)
+    return _ranked(columns, np.take_along_axis(scores, columns, axis=1), count)
+
+
+def _ranked(others: Array, scores: Array, count: int) -> _Best:
+    order = np.lexsort([others, -scores])[:, :count]
+    return np.take_along_axis(others, order, axis=1), np.take_along_axis(scores, order, axis=1)
+
+
+# Candidates.
+
+
+class _Shortlist(NamedTuple):
+    measure: Numbers | Vectors
+    candidates: Callable[[Array], Array]
+    """Returns a row for each node, which is filled up with that node."""
+    size: int
+    """The candidates of a node, besides itself."""
+    node_us: float
+
+
+def _among_candidates(shortlist: _Shortlist, chosen: Array, count: int) -> Steps[_Best]:
+    seconds, best = np.empty((len(chosen), count), np.int32), np.empty((len(chosen), count))
+    items = (1 + shortlist.size) * shortlist.measure.values[0].size
+    for page in pages(len(chosen), max(items, int(STEP_ITEMS * shortlist.node_us / _STEP_US))):
+        others = shortlist.candidates(block := chosen[page])
+        scores = shortlist.measure.score(block, others)
+        scores[others == block[:, None]] = -1
+        seconds[page], best[page] = _ranked(others, scores, count)
+        yield int(len(block) * shortlist.node_us)
+    return seconds, best
+
+
+def _shortlist(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[_Shortlist | None]:
+    """Return None if all pairs are to be scored."""
+    width = max(_SEARCH_WIDTH, 3 * search.per_node)
+    match measures:
+        case [Numbers() as numbers] if nodes > width:
+            return _adjacent(numbers, search.per_node)
+        case [Vectors() as vectors] if nodes > _PAIRS_PER_CANDIDATE * width:
+            return (yield from _indexed(vectors, nodes, search, width))
+    return None
+
+
+def _adjacent(numbers: Numbers, count: int) -> _Shortlist:
+    order = numbers.values.argsort(kind="stable")
+    ranks = np.empty_like(order)
+    ranks[order] = np.arange(len(order))
+    window = np.arange(2 * count + 1)
+
+    def candidates(nodes: Array) -> Array:
+        starts = (ranks[nodes] - count).clip(0, len(order) - len(window))
+        return order.take(starts[:, None] + window)
+
+    return _Shortlist(numbers, candidates, 2 * count, len(window) / 8)
+
+
+def _indexed(vectors: Vectors, nodes: int, search: Search, width: int) -> Steps[_Shortlist | None]:
+    """Double ``width`` until the sample has the wanted recall. A tie counts as found."""
+    index, count = search.new_index(vectors.dimensions), search.per_node
+    groups = yield from _equal_points(vectors, nodes)
+    for begin in range(0, len(groups.starts), index.step_size):
+        keys = np.arange(begin, min(begin + index.step_size, len(groups.starts)))
+        index.add(keys, vectors.points(groups.members[groups.starts[keys]]))
+        yield _STEP_US
+    sample = shuffled(nodes, search.seed)[:_SAMPLE_NODES]
+    _, exact = yield from _among_all([vectors], nodes, sample, count)
+    least = exact[:, -1:] * (1 - 1e-12)
+
+    def candidates(width: int, block: Array) -> Array:
+        found = index.nearest_to_each(vectors.points(block), width)
+        return groups.first_members(block, found[:, : count + 1], count + 1)
+
+    while nodes > _PAIRS_PER_CANDIDATE * width:
+        shortlist = _Shortlist(vectors, partial(candidates, width), count, index.cost(width))
+        _, scores = yield from _among_candidates(shortlist, sample, count)
+        if (scores >= least).mean() >= search.recall:
+            return shortlist
+        width *= 2
+    return None
+
+
+class _Groups(NamedTuple):
+    """Nodes with equal points. The index has each point once, since copies fill up its links."""
+
+    of_node: Array
+    members: Array
+    """By group, and then by number."""
+    starts: Array
+    sizes: Array
+
+    def first_members(self, nodes: Array, found: Array, count: int) -> Array:
+        """Return ``count`` members of each node's own group and then of its ``found`` groups."""
+        own = self.of_node[nodes, None]
+        groups = np.hstack([own, found])
+        sizes = self.sizes[groups]
+        sizes[:, 1:][(found == own) | (found < 0)] = 0
+        taken = (count - sizes.cumsum(axis=1) + sizes).clip(0, sizes)
+        _, places = spread(self.starts[groups].ravel(), taken.ravel())
+        members = nodes[:, None].repeat(count, axis=1)
+        members[np.arange(count) < taken.sum(axis=1, keepdims=True)] = self.members[places]
+        return members
+
+
+def _equal_points(vectors: Vectors, nodes: int) -> Steps[_Groups]:
+    """Group by a hash. Its order is random, which suits the construction of the index."""
+    factors = np.random.default_rng(0).integers(1 << 63, size=vectors.dimensions) | 1
+    hashes = np.empty(nodes, np.int64)
+    for page in pages(nodes, vectors.dimensions):
+        hashes[page] = vectors.points(page).view(np.int32) @ factors
+        yield array_work(STEP_ITEMS)
+    _, of_node, sizes = np.unique(hashes, return_inverse=True, return_counts=True)
+    return _Groups(of_node, of_node.argsort(kind="stable"), sizes.cumsum() - sizes, sizes)
