@@ -170,13 +170,15 @@ SchemaFault = Literal[
 class SchemaError(CypherError):
     """An index or constraint cannot be created or dropped. ``fault`` is Neo4j's name for why."""
 
-    def __init__(self, fault: SchemaFault, message: str) -> None:
+    def __init__(self, fault: SchemaFault, message: str, *, is_of_constraint: bool = False) -> None:
         if fault == "ConstraintCreationFailed":
             super().__init__("ConstraintVerificationFailed", "NotUnique", message)
         else:
             reason = "NotFound" if fault.endswith("DropFailed") else "AlreadyExists"
             super().__init__("SemanticError", reason, message)
         self.fault: Final = fault
+        self.is_of_constraint: Final = is_of_constraint
+        """The rule that exists already is a constraint."""
 
 
 class NeedsImplicitTransaction(InvalidRequest):

@@ -42,6 +42,8 @@ class Answer(NamedTuple):
     """The whole code, such as ``Neo.ClientError.Statement.TypeError``."""
     message: str = ""
     """The error's text, which is not compared."""
+    statuses: Sequence[str] = ()
+    """The GQL status of the outcome, or that of the error followed by those of its causes."""
 
 
 @contextmanager
@@ -84,7 +86,9 @@ def answer_of(result) -> Answer:
     counters = {name: count for name, count in sorted(summary.get("stats", {}).items()) if count}
     statuses = filter(_is_comparable, summary.get("statuses", ()))
     codes = sorted({status["neo4j_code"].rpartition(".")[2] for status in statuses})
-    return Answer(list(result.keys()), rows, counters, codes, summary.get("type", ""))
+    outcome = [it["gql_status"] for it in summary.get("statuses", ()) if "neo4j_code" not in it]
+    columns, query_type = list(result.keys()), summary.get("type", "")
+    return Answer(columns, rows, counters, codes, query_type, statuses=outcome)
 
 
 def _is_comparable(status) -> bool:

@@ -67,11 +67,15 @@ def _aspects(expected: Answer, actual: Answer, ordered: bool) -> Iterator[str]:
     if expected.error or actual.error:
         if expected.error != actual.error:
             yield "refused" if not expected.error else "error" if actual.error else "accepted"
+        elif expected.statuses and not {*actual.statuses[:-1]} <= {*expected.statuses}:
+            yield "statuses"  # the last is the class of the code, which Neo4j omits
         return
     if surplus(expected, actual) or surplus(actual, expected):
         yield "rows"
     elif ordered and repr([*expected.rows]) != repr([*actual.rows]):
         yield "order"
+    elif expected.columns == actual.columns and [*expected.statuses] != [*actual.statuses]:
+        yield "statuses"
     for aspect in ("columns", "counters", "notifications", "query_type"):
         if (getattr(expected, aspect) or None) != (getattr(actual, aspect) or None):
             yield aspect

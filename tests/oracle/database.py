@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from neo4j import GraphDatabase, Query, Session
-from neo4j.exceptions import DriverError, Neo4jError
+from neo4j.exceptions import DriverError, GqlError, Neo4jError
 
 from tests.oracle.answers import Answer, answer_of, raw_structures
 from tests.oracle.cases import Case, Graph, Statement
 
-__all__ = ["Database", "Outcome", "connected", "failure_of"]
+__all__ = ["Database", "Outcome", "connected", "failure_of", "statuses_of"]
 
 _TIMEOUT_S: Final = 30
 _ELEMENTS: Final = (
@@ -129,7 +129,11 @@ class Database:
         return sorted(answer_of(self._session.run(text, parameters)).rows, key=repr)
 
 
+def statuses_of(error: BaseException | None) -> list[str]:
+    return [error.gql_status, *statuses_of(error.__cause__)] if isinstance(error, GqlError) else []
+
+
 def failure_of(error: Neo4jError | DriverError) -> Answer:
     if isinstance(error, Neo4jError):
-        return Answer(error=error.code, message=error.message or "")
+        return Answer(error=error.code, message=error.message or "", statuses=statuses_of(error))
     return Answer(error=type(error).__name__, message=str(error))

@@ -56,6 +56,11 @@ def _when(*, text: str = "", neo4j: str = "", kotoba: str = "", codes: str = ".*
     )
 
 
+def _is_another_type_error(difference: Difference) -> bool:
+    firsts = {answer.statuses[0] for answer in (difference.neo4j, difference.kotoba)}
+    return difference.codes[0] == "TypeError" and firsts <= {"22G03", "22G05", "22N38"}
+
+
 def _lacks_advice(difference: Difference) -> bool:
     _, _, statement, neo4j, kotoba = difference
     theirs, ours = {*neo4j.notifications}, {*kotoba.notifications}
@@ -292,6 +297,8 @@ KNOWN: Final = (
             _when(text="IF NOT EXISTS", kotoba=_BAD_INDEX),
         )
     ),
+    Known("GQL statuses", "statuses", _is_another_type_error),
+    Known("GQL statuses", "statuses", _when(neo4j="^Cannot use .*hint|declared in outer scope")),
     *(
         Known("Error codes", "error", rule)
         for rule in (

@@ -27,7 +27,7 @@ class Recording:
         self._file = sqlite3.connect(folder / f"{name}.sqlite", timeout=60, isolation_level=None)
         self._file.executescript(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;"
-            "CREATE TABLE IF NOT EXISTS outcomes (key PRIMARY KEY, outcome)"
+            "CREATE TABLE IF NOT EXISTS answers (key PRIMARY KEY, outcome)"
         )
 
     def get(self, case: Case) -> Outcome | None:
@@ -52,11 +52,11 @@ class Recording:
         self._file.close()
 
     def _read(self, key: bytes) -> list | None:
-        row = self._file.execute("SELECT outcome FROM outcomes WHERE key = ?", [key]).fetchone()
+        row = self._file.execute("SELECT outcome FROM answers WHERE key = ?", [key]).fetchone()
         return row and json.loads(row[0])
 
     def _write(self, key: bytes, outcome: Outcome | Trace) -> None:
-        self._file.execute("REPLACE INTO outcomes VALUES (?, ?)", [key, json.dumps(outcome)])
+        self._file.execute("REPLACE INTO answers VALUES (?, ?)", [key, json.dumps(outcome)])
 
 
 def _key(case: Case) -> bytes:

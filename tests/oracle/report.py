@@ -52,7 +52,9 @@ def only_in(rows: Sequence, others: Sequence) -> str:
 def _kind(difference: Difference) -> str:
     aspect, case, _, neo4j, kotoba = difference
     detail = ""
-    if neo4j.error or kotoba.error:
+    if aspect == "statuses":
+        detail = " / ".join(" ".join(answer.statuses[:2]) for answer in (neo4j, kotoba))
+    elif neo4j.error or kotoba.error:
         words = _PARTICULARS.sub("", (neo4j.message or kotoba.message).partition("\n")[0]).split()
         detail = f"{' / '.join(filter(None, difference.codes))}, {' '.join(words[:5])}"
     elif aspect == "notifications":

@@ -72,10 +72,18 @@ def record(
         with ids, connected(server.url) as database:
             for case in by_graph(new_cases, "Neo4j"):
                 if not _is_answered(recording.get(case)):  # another run may have asked meanwhile
-                    recording.put(case, database.run(case))
+                    recording.put(case, _as_recorded(database.run(case), recording.version))
         with isolation_tester(server.url) as tester:
             for schedule in by_graph(new_schedules, "Neo4j", "schedules"):
                 recording.put_trace(schedule, fair_trace(partial(tester.run, schedule)))
+
+
+def _as_recorded(outcome: Outcome, version: str) -> Outcome:
+    """Neo4j 5 gives most errors no status of their own, so those of later releases count."""
+    if not version.startswith("5."):
+        return outcome
+    answers = [it._replace(statuses=()) if it.error else it for it in outcome.answers]
+    return outcome._replace(answers=answers)
 
 
 @contextmanager

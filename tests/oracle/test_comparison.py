@@ -20,8 +20,21 @@ from tests.oracle.report import Report
 from tests.oracle.templates import expansions
 
 CASE = single("MATCH (n) SET n.k = 1 RETURN n.k")
-ANSWER = Answer(["n.k"], [[1], [0.0], [math.nan]], {"properties-set": 3}, [], "rw")
+ANSWER = Answer(
+    ["n.k"], [[1], [0.0], [math.nan]], {"properties-set": 3}, [], "rw", statuses=["00000"]
+)
 FAILURE = Answer(error="Neo.ClientError.Statement.TypeError", message="wrong")
+
+
+def test_statuses_are_compared():
+    def aspects(answer, theirs, ours):
+        outcomes = (outcome(answer._replace(statuses=it.split())) for it in (theirs, ours))
+        return [difference.aspect for difference in differences(CASE, *outcomes)]
+
+    assert aspects(ANSWER, "00000", "02000") == ["statuses"]
+    assert aspects(FAILURE, "22G03 22N01", "22012 22000") == ["statuses"]
+    assert aspects(FAILURE, "22G03 22N01", "22G03 22000") == []
+    assert aspects(FAILURE, "22G03 22N01", "22000") == []
 
 
 def outcome(*answers, graph=(), schema=()):

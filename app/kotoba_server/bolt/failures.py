@@ -6,12 +6,15 @@ from typing import Any, Final
 
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import Version, Violation
+from kotoba_server.bolt.gql_statuses import specific_statuses
 from kotoba_server.gateway.neo4j.errors import VIOLATION, code_of, message_of
 from kotoba_server.gateway.problems import problem_document
 
 __all__ = ["failure_of"]
 
 _WITH_GQL: Final = Version(5, 7)
+_REFINED: Final = ("22000", "42000")
+"""The classes of the client's own mistakes."""
 _PROBLEM_FIELDS: Final = (
     *("code", "cypher", "limit", "name", "setting", "existing", "id"),
     *("committed", "in_doubt", "reason"),
@@ -37,10 +40,13 @@ def failure_of(
     if version < _WITH_GQL:
         return {"code": f"Neo.{code.name}", **said}
     classification = code.name.partition("Error")[0].upper() + "_ERROR"
-    return {
-        "neo4j_code": f"Neo.{code.name}",
-        "gql_status": code.status.number,
-        "description": f"error: {code.status.description}",
-        "diagnostic_record": {"_classification": classification},
-        **said,
-    }
+    status: dict[str, Any] = {}
+    specific = specific_statuses(error) if code.status.number in _REFINED else []
+    for number, description in reversed([*specific, code.status]):
+        status = {
+            "gql_status": number,
+            "description": f"error: {description}",
+            "message": f"{number}: {description}",
+            "diagnostic_record": {"_classification": classification},
+        } | ({"cause": status} if status else {})
+    return {"neo4j_code": f"Neo.{code.name}", **status, **said}

@@ -406,7 +406,7 @@ class BoltHandler:
                 return _HAS_MORE
         self.session.close(wanted.qid)
         notifications = self._executor.options.notifications.select(result.notifications)
-        summary = summary_of(result.part, notifications, self.session.version, result.database)
+        summary = summary_of(result, notifications, self.session.version)
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
         return success(summary)

@@ -47,6 +47,8 @@ class OpenResult:
         self._allocation = allocation
         self.part = part
         self.notifications = part.notifications
+        self.has_rows = bool(part.rows)
+        """True if any part so far had a row."""
         self.bookmark: Final = bookmark
         self._taken = 0
         self._is_computing = False
@@ -98,6 +100,7 @@ class OpenResult:
         self._is_computing = True  # after an error, the result is closed
         self.part, self._taken = await self.part.rest.next(), 0
         self._is_computing = False
+        self.has_rows |= bool(self.part.rows)
         self.notifications = self.part.notifications_after(self.notifications)
         self._own(self.part.memory)
 

@@ -14,7 +14,8 @@ from kotoba_server.bolt.framing import Version
 from kotoba_server.gateway.neo4j.results import plan_arguments
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.statements import CypherResult, PlanStep
+    from cluster_core.cypher.statements import PlanStep
+    from kotoba_server.bolt.results import OpenResult
 
 __all__ = ["greeting", "summary_of"]
 
@@ -41,16 +42,17 @@ def greeting(connection_id: str, version: Version) -> dict[str, Any]:
 
 
 def summary_of(
-    result: CypherResult, notifications: Sequence[Notification], version: Version, database: str
+    cursor: OpenResult, notifications: Sequence[Notification], version: Version
 ) -> dict[str, Any]:
     """Build the summary that follows the last row."""
+    result = cursor.part
     writes = "rw" if result.columns else "w"
     summary: dict[str, Any] = {
         "type": {"read": "r", "write": writes, "schema": "s"}[
             result.explained_access or result.access
         ],
         "t_last": 0,
-        "db": database,
+        "db": cursor.database,
     }
     counts = msgspec.structs.asdict(result.operations).items()
     stats, flag = {name.replace("_", "-"): count for name, count in counts if count}, "updates"
@@ -62,14 +64,14 @@ def summary_of(
         root = _operator(result.plan, is_root=True)
         root["operatorType"] = "ProduceResults"  # tools test for it
         summary["plan" if result.plan.rows is None else "profile"] = root
-    return summary | _notification_metadata(_outcome(result), notifications, version)
+    return summary | _notification_metadata(_outcome(cursor), notifications, version)
 
 
-def _outcome(result: CypherResult) -> tuple[str, str]:
+def _outcome(cursor: OpenResult) -> tuple[str, str]:
     """The GQL status of a successful statement, and its standard description."""
-    if result.rows:
+    if cursor.has_rows:
         return "00000", "note: successful completion"
-    if result.columns and result.explained_access is None:
+    if cursor.part.columns and cursor.part.explained_access is None:
         return "02000", "note: no data"
     return "00001", "note: successful completion - omitted result"
 

@@ -44,7 +44,8 @@ async def declare(wanted: Index, store: Schema, *, if_not_exists: bool = False) 
     is_acceptable = _is_acceptable(wanted, existing)
     if not (is_acceptable and if_not_exists):
         fault, message = _conflict(wanted, existing)
-        raise SchemaError(fault, message + " Add IF NOT EXISTS to accept it." * is_acceptable)
+        message += " Add IF NOT EXISTS to accept it." * is_acceptable
+        raise SchemaError(fault, message, is_of_constraint=existing.is_constraint)
 
 
 def _is_acceptable(wanted: Index, existing: Index) -> bool:
