@@ -559,6 +559,10 @@ class Schema(Protocol):
         """Return the declared indexes with this name. Their states are not filled in."""
         ...
 
+    async def indexed_names(self, of: Of) -> set[str]:
+        """Return the labels or types that have an index or constraint, and that are not hidden."""
+        ...
+
     async def create_index(self, index: Index) -> Index | None:
         """Returns None if it was created, else the existing one whose name or schema conflicts.
         Waits until a constraint holds, and creates none if existing data violates it."""

@@ -21,7 +21,8 @@ _LABELS_SAMPLED: Final = 200
 
 async def _names(of: Of, call: Invocation) -> Records:
     async with census_of(call) as census:
-        return [[name] for name in sorted(await census.counts(of))]
+        in_use = await census.counts(of)
+    return [[name] for name in sorted({*in_use, *await call.store.indexed_names(of)})]
 
 
 async def property_keys(census: Census) -> set[str]:
@@ -72,14 +73,18 @@ _TEXT: Final = Kind.STRING
 
 TABLE: Final = (
     built_in(
-        "db.labels", {}, {"label": _TEXT}, partial(_names, "nodes"), "Lists the labels in use."
+        "db.labels",
+        {},
+        {"label": _TEXT},
+        partial(_names, "nodes"),
+        "Lists the labels that are in use, or have an index or constraint.",
     ),
     built_in(
         "db.relationshipTypes",
         {},
         {"relationshipType": _TEXT},
         partial(_names, "edges"),
-        "Lists the relationship types in use.",
+        "Lists the relationship types that are in use, or have an index or constraint.",
     ),
     built_in(
         "db.propertyKeys",

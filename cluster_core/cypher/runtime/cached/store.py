@@ -164,6 +164,7 @@ class CachedStore:
     indexes = _forwarded(Store.indexes)
     with_reads = _forwarded(Store.with_reads)
     indexes_named = _forwarded(Store.indexes_named)
+    indexed_names = _forwarded(Store.indexed_names)
     create_index = _forwarded(Store.create_index)
     drop_index = _forwarded(Store.drop_index)
     set_expiry = _forwarded(Store.set_expiry)

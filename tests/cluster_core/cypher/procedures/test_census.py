@@ -10,6 +10,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.procedures import census
 from cluster_core.errors import Conflict
+from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 from tests.simulation.harness.eager_cache import eager_cache
@@ -103,3 +104,28 @@ async def test_a_new_label_conflicts_with_a_transaction_that_has_listed_them(nod
     await rows_of(node, "CREATE (:New)")
     with pytest.raises(Conflict):
         await transaction.commit()
+
+
+async def test_a_name_with_only_an_index_is_listed_unless_it_is_hidden():
+    async def names(client=None):
+        results = [
+            await node.execute_cypher(f"CALL db.{procedure}()", client=client or client_of(None))
+            for procedure in ("labels", "relationshipTypes")
+        ]
+        return [" ".join(name for (name,) in result.rows) for result in results]
+
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        for statement in (
+            "CREATE (:Used)",
+            "CREATE INDEX gone FOR (n:Dropped) ON n.a",
+            "DROP INDEX gone",
+            "CREATE INDEX FOR (n:Used) ON n.a",
+            "CREATE FULLTEXT INDEX FOR (n:Book|Secret) ON EACH [n.a]",
+            "CREATE CONSTRAINT FOR (n:Keyed) REQUIRE n.a IS UNIQUE",
+            "CREATE CONSTRAINT FOR ()-[r:ROAD]-() REQUIRE r.a IS NOT NULL",
+            "CREATE INDEX FOR ()-[r:TUNNEL]-() ON r.a",
+        ):
+            await node.execute_cypher(statement)
+        assert await names() == ["Book Keyed Secret Used", "ROAD TUNNEL"]
+        policy = denying(("traverse", "nodes", "Secret"), ("traverse", "edges", "TUNNEL"))
+        assert await names(client_of(policy)) == ["Book Keyed Used", "ROAD"]

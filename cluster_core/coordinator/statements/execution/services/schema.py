@@ -15,7 +15,7 @@ from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
 from cluster_core.cypher.errors import SchemaError
-from cluster_core.cypher.store import Index
+from cluster_core.cypher.store import Index, Of
 from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -72,6 +72,16 @@ class Schema:
         """Like :meth:`declared` for one name, without asking the partitions for their progress."""
         named = (one for one in await self._table.newest(deadline) if name_of(one) == name)
         return [Index.of(one) for one in named if one.state < IndexState.DROPPING]
+
+    async def indexed_names(self, of: Of, deadline: float | None) -> set[str]:
+        """Without a ``deadline``, answer from the definitions that this server knows."""
+        table = self._table
+        return {
+            name
+            for one in (table.cache().all() if deadline is None else await table.newest(deadline))
+            if one.state < IndexState.DROPPING and one.for_relationships == (of == "edges")
+            for name in Index.of(one).labels
+        }
 
     async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""

@@ -11,7 +11,7 @@ from cluster_core.common.types import name_of
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
 from cluster_core.cypher.notifications import unreachable_servers
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import GraphStatistics, Index, IndexUse
+from cluster_core.cypher.store import GraphStatistics, Index, IndexUse, Of
 from cluster_core.errors import Forbidden, InvalidRequest
 from cluster_core.graph.model.records import EDGE, VERTEX
 
@@ -61,6 +61,12 @@ class StoreSchema(StoreCacheAccess):
 
     async def indexes_named(self, name: str) -> list[Index]:
         return await self._schema.named(name, self.snapshot_reader.deadline)
+
+    async def indexed_names(self, of: Of) -> set[str]:
+        reader, policy = self.snapshot_reader, self._context.policy
+        deadline = reader.deadline if reader.consistency == "strong" else None
+        names = await self._schema.indexed_names(of, deadline)
+        return {name for name in names if policy is None or policy.of(of).shows([name])}
 
     def _report(self, details: str) -> None:
         if self.activity is not None:
