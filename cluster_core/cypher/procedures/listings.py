@@ -11,14 +11,14 @@ from cluster_core.common.reports.deployment import Setting
 from cluster_core.common.security.actions import SCHEMA_CHANGES
 from cluster_core.common.security.principals import Principal
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.functions import FUNCTIONS, Signature
+from cluster_core.cypher.functions import Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.functions.special_forms import SPECIAL_FORMS
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.procedures.registry import (
     ALL_AGGREGATES,
-    GRAPH_FUNCTIONS,
     PROCEDURES,
+    all_functions,
     is_user_defined,
 )
 from cluster_core.cypher.procedures.signatures import (
@@ -166,10 +166,9 @@ def _overloads(function: Signature) -> Iterator[Signature]:
 
 
 async def _functions(store: Services, is_built_in: bool | None, *user: str | None) -> Records:
-    waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
     overloads = {
         (it.name.lower(), len(it.takes)): it
-        for function in (*(FUNCTIONS | ALL_AGGREGATES | waiting).values(), *SPECIAL_FORMS)
+        for function in (*all_functions(), *SPECIAL_FORMS)
         for it in _overloads(function)
     }
     functions = [

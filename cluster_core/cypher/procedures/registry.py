@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
 from cluster_core.cypher.functions.apoc import aggregates as apoc_aggregates
 from cluster_core.cypher.procedures import (
     administration,
@@ -38,6 +38,7 @@ from cluster_core.cypher.procedures.apoc import (
 )
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
+from cluster_core.cypher.procedures.apoc.help import help_procedure
 from cluster_core.cypher.procedures.cdc import procedures as cdc
 from cluster_core.cypher.procedures.gds import library as gds
 from cluster_core.cypher.procedures.restricted import with_least_privilege
@@ -47,6 +48,7 @@ __all__ = [
     "ALL_AGGREGATES",
     "GRAPH_FUNCTIONS",
     "PROCEDURES",
+    "all_functions",
     "is_user_defined",
     "register",
     "unregister",
@@ -74,6 +76,14 @@ ALL_AGGREGATES: Final[dict[str, Aggregate | ProceduralAggregate]] = {
     **{aggregate.name.lower(): aggregate for aggregate in apoc_aggregates.TABLE},
     gds.PROJECT.name: gds.PROJECT,
 }
+
+
+def all_functions() -> list[Signature]:
+    waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
+    return [*(FUNCTIONS | ALL_AGGREGATES | waiting).values()]
+
+
+PROCEDURES["apoc.help"] = help_procedure(PROCEDURES, all_functions)
 
 
 def is_user_defined(function: str) -> bool:

@@ -32,7 +32,7 @@ _BY_NAMESPACE: Final = {
     "setLabels setProperty setProperties setRelProperty setRelProperties removeProperties "
     "removeRelProperties",
     "apoc.cypher": "run runManyReadOnly runFirstColumnSingle runFirstColumnMany doIt runWrite "
-    "runMany",
+    "runMany runTimeboxed",
     "apoc.do": "when case",
     "apoc.load": "json jsonArray",
     "apoc.lock": "all nodes rels read.nodes read.rels",

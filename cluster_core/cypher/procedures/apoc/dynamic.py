@@ -6,6 +6,7 @@ An inner statement runs on the caller's store, and so in its transaction, read s
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
@@ -139,6 +140,25 @@ async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
             yield [record_of(part, row) for row in part.rows]
 
 
+async def _run_timeboxed(call: Invocation, text: Datum, parameters: Datum, timeout: Datum) -> Pages:
+    """Only the statement's own time counts, not that in which its caller handles the rows."""
+    left_s = present(timeout, "timeout") / 1000
+    async with aclosing(results(call, present(text, "statement"), parameters)) as parts:
+        while left_s > 0:
+            begin_s, box = call.store.steady_s(), asyncio.timeout(left_s)
+            try:
+                async with box:
+                    part = await anext(parts, None)
+            except TimeoutError:
+                if not box.expired():
+                    raise
+                part = None
+            if part is None:
+                return
+            left_s -= call.store.steady_s() - begin_s
+            yield [[dict(zip(part.columns, row, strict=True))] for row in part.rows]
+
+
 async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params: Datum) -> Pages:
     conditions, texts = present(conditionals, "conditionals")[::2], conditionals[1::2]
     if len(conditions) != len(texts):
@@ -213,6 +233,13 @@ _positioned: Final = partial(_dynamic, gives_positions=True)
 
 TABLE: Final = (
     _positioned("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
+    _dynamic(
+        "apoc.cypher.runTimeboxed",
+        {**_STATEMENT, "timeout": Kind.INTEGER},
+        _VALUE,
+        _run_timeboxed,
+        "Runs a statement that only reads, and stops it after so many milliseconds.",
+    ),
     *(
         _positioned(
             f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True

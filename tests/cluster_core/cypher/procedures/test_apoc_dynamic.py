@@ -22,6 +22,7 @@ ADA = "MATCH (p:Person {name: 'Ada'})"
 READING = [
     "CALL apoc.cypher.run($text, {})",
     "CALL apoc.cypher.runManyReadOnly($text, {})",
+    "CALL apoc.cypher.runTimeboxed($text, {}, 60000)",
     "CALL apoc.when(true, $text)",
     "CALL apoc.case([false, ''], $text)",
     "CALL apoc.export.csv.query($text, null, {stream: true})",
@@ -214,3 +215,44 @@ async def test_dynamic_cypher_runs_in_the_batches_of_in_transactions(town):
         CALL apoc.cypher.doIt('CREATE (n {i: i}) RETURN n.i AS i', {i: i}) YIELD value RETURN value
     } IN TRANSACTIONS OF 1 ROW RETURN sum(value.i)"""
     assert await value_of(town, text) == 3
+
+
+@pytest.mark.parametrize(
+    "endless",
+    [
+        "CALL apoc.util.sleep(600000) RETURN 1",
+        "MATCH (p:Person) UNWIND range(1, 9999) AS a UNWIND range(1, 9999) AS b "
+        "MATCH (p)--(q) RETURN sum(a + b + size(q.name))",
+    ],
+)
+async def test_a_time_box_stops_its_statement_and_the_transaction_goes_on(town, endless):
+    links = "MATCH (p:Person)--(q) RETURN p.name, q.name ORDER BY p.name, q.name"
+    expected = await rows_of(town, links)
+    for timeout in (0, 1, 3, 30):
+        transaction = town.begin_cypher()
+        await transaction.run("CREATE (:Boxed)")
+        boxed = f"CALL apoc.cypher.runTimeboxed($text, null, {timeout})"
+        assert (await transaction.run(boxed, {"text": endless})).rows == []
+        assert (await transaction.run(links)).rows == expected
+        await transaction.commit()
+    assert await value_of(town, "MATCH (b:Boxed) DELETE b RETURN count(*)") == 4
+
+
+async def test_a_time_box_returns_all_rows_of_a_statement_that_ends(town):
+    text = "UNWIND range(1, $last) AS i RETURN i"
+    boxed = f"CALL apoc.cypher.runTimeboxed('{text}', {{last: 50000}}, 600000) YIELD value"
+    assert await value_of(town, f"{boxed} RETURN sum(value.i)") == 25000 * 50001
+
+
+@pytest.mark.parametrize(
+    ("wanted", "expected"),
+    [
+        (" COLL.sum ", [["function", "apoc.coll.sum"], ["function", "apoc.coll.sumLongs"]]),
+        ("timeboxed", [["procedure", "apoc.cypher.runTimeboxed"]]),
+        ("and stops it after", []),
+        ("and stops it after+", [["procedure", "apoc.cypher.runTimeboxed"]]),
+        ("db.labels", []),
+    ],
+)
+async def test_help_searches_the_names_of_apoc(town, wanted, expected):
+    assert await rows_of(town, f"CALL apoc.help('{wanted}') YIELD type, name") == expected
