@@ -105,10 +105,7 @@ async def _run(
 
 
 async def _uncancelled(request: Awaitable[_T]) -> _T:
-    """Delay a cancellation until the request has ended, so that none outlives the load.
-
-    A request that is cancelled while it connects would also leak its socket.
-    """
+    """Delay a cancellation until the request has ended, so that none outlives the load."""
     task = asyncio.ensure_future(request)
     try:
         return await asyncio.shield(task)

@@ -37,7 +37,9 @@ class AsyncPool(httpcore.AsyncConnectionPool):
         try:
             response = await connection.handle_async_request(request)
         except BaseException:
-            self._open.discard(connection)  # it has closed itself
+            await self._drop(
+                connection
+            )  # it stays open if it was cancelled just after it connected
             raise
 
         async def release() -> None:

@@ -39,7 +39,7 @@ class Pool(httpcore.ConnectionPool):
         try:
             response = connection.handle_request(request)
         except BaseException:
-            self._open.discard(connection)  # it has closed itself
+            self._drop(connection)  # it stays open if it was cancelled just after it connected
             raise
 
         def release() -> None:
