@@ -125,6 +125,22 @@ def test_a_repetition_of_an_import_is_stopped(s, files, options):
 
 
 @pytest.mark.parametrize(
+    ("text", "kind"),
+    [
+        ("2024-03-01T12:30:00Z", "datetime"),
+        ("2024-03-01T12:30:00.500+00:00", "datetime"),
+        ("2024-03-01T12:30:00", "localdatetime"),
+        ("12:30:00", "localtime"),
+    ],
+)
+def test_a_repetition_that_converts_times_is_stopped(s, text, kind):
+    write(people=f"id,seen\n1,{text}\n")
+    assert s.load("--nodes Person=people.csv") == 0
+    assert s.load(f"--nodes Person=people.csv --map seen=seen:{kind}") == 2
+    assert s.counts() == (1, 0)
+
+
+@pytest.mark.parametrize(
     ("files", "options", "counts"),
     [
         ({"knows": KNOWS + "1,2,2020\n"}, FILES, (3, 3)),

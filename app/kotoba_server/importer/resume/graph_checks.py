@@ -6,9 +6,11 @@ A check that needs a scan may time out on a large graph, and then returns None.
 from __future__ import annotations
 
 import math
+import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime, time
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
@@ -22,6 +24,7 @@ from kotoba_server.importer.model.sources import Kind
 
 __all__ = ["GraphChecks", "Match", "other_types"]
 
+_WITH_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d\d:\d\d")
 _SCAN_MS: Final = 30_000
 _ROWS_MAX: Final = 2_000
 _GROUPS_MAX: Final = 20
@@ -212,6 +215,9 @@ def _text(value: Any) -> str:
     text = str(value)
     if text.lower() in ("true", "false"):
         return text.lower()
+    if _WITH_TIME.match(text):
+        with suppress(ValueError):
+            return (time if text[2] == ":" else datetime).fromisoformat(text).isoformat()
     whole, point, fraction = text.partition(".")
     if point and fraction.isdecimal():
         return f"{whole}.{fraction.rstrip('0')}".removesuffix(".")
