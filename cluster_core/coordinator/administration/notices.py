@@ -195,7 +195,7 @@ async def review_switch(request: Request, name: str, before: str, after: str) ->
     accounts = request.catalog.credentials.listed_accounts
     rules = {role.name: rules_of(role) for role in accounts.roles_by_name().values()}
     if after != name:
-        await _review_new_target(request, accounts, rules, before, after)
+        await _review_new_target(request, accounts, rules, before, after, is_new=before == name)
     if before != name:
         findings: list[tuple[str, str]] = []
         for user in accounts.users:
@@ -215,28 +215,34 @@ async def _review_new_target(
     rules: Mapping[str, set[ActionRule]],
     before: str,
     after: str,
+    *,
+    is_new: bool,
 ) -> None:
-    denied, granted = set[str](), set[str]()
+    """A new alias has no clients yet that the denials of its target could surprise."""
+    denied, granted, newly_denied = set[str](), set[str](), set[str]()
     for role, held in rules.items():
         for rule in _uncovered(held, before, after):
             (denied if rule.is_denial else granted).add(role)
+        if not is_new and any(rule.is_denial for rule in _uncovered(held, after, before)):
+            newly_denied.add(role)
         await give_way()
     keys = {
         limited.key.name
         for limited in accounts.limited_keys
         if before in limited.databases and after not in limited.databases
     }
-    losses: tuple[tuple[Notice, str, set[str]], ...] = (
-        ("surprise", "roles have denials", denied),
-        ("lost", "roles have grants", granted),
-        ("lost", "API keys have privileges", keys),
+    changes: tuple[tuple[Notice, str, str, str, set[str]], ...] = (
+        ("surprise", "roles have denials", before, after, denied),
+        ("lost", "roles have grants", before, after, granted),
+        ("lost", "roles have denials", after, before, newly_denied),
+        ("lost", "API keys have privileges", before, after, keys),
     )
-    for notice, what, names in losses:
+    for notice, what, with_them, without, names in changes:
         if names:
             request.notify(
                 notice,
-                f"Privileges belong to the target of an alias. These {what} on `{before}` that "
-                f"they lack on `{after}`: {_listed(names)}.",
+                f"Privileges belong to the target of an alias. These {what} on `{with_them}` that "
+                f"they lack on `{without}`: {_listed(names)}.",
             )
 
 
