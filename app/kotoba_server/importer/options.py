@@ -86,7 +86,10 @@ class ImportOptions:
     ] = False
     infer_types: Annotated[
         bool,
-        Option("--infer-types", help="Find numbers, booleans and dates in untyped columns."),
+        Option(
+            "--infer-types",
+            help="Find numbers, booleans and dates in untyped columns, but not in JSON strings.",
+        ),
     ] = False
     encoding: Annotated[
         str | None,

@@ -184,8 +184,8 @@ def of_old_labels(
         yield RestoreNote(
             f"{WARNING_PREFIX}the nodes in {', '.join(scope)} have their earlier labels, "
             "so these roles can read there what a later label has hidden from them: "
-            f"{', '.join(roles)}. To keep them out until you have set those labels again, run this "
-            "now, and later REVOKE the DENY ACCESS",
+            f"{', '.join(roles)}. To keep them out until you have set those labels again, also on "
+            "nodes that were deleted since, run this now, and later REVOKE the DENY ACCESS",
             _cypher("; ".join(statements)),
         )
 
