@@ -30,7 +30,7 @@ PREREQUISITES: Final = {
     "logrotate": "logrotate",
     "maven": "Maven, and a JDK 21 or newer",
     "nginx": "nginx, with its stream module",
-    "pods": "a Kubernetes cluster for tests and two images, as in docs/internals/testing.md",
+    "pods": "a Kubernetes cluster for tests and two images, as in tests/README.md",
     "prometheus": "Prometheus, with promtool",
     "python3.11": "Python 3.11, as python3.11 on the PATH",
     "python3.14": "Python 3.14, as python3.14 on the PATH",

@@ -138,8 +138,8 @@ def test_a_single_stage_is_recorded_in_a_fresh_clone(tmp_path):
     assert "help: passed on " in run(*stage, "RESUME=1").stdout
 
 
-def test_the_manual_lists_every_prerequisite():
-    page = (ROOT / "docs/internals/testing.md").read_text()
+def test_the_readme_lists_every_prerequisite():
+    page = (ROOT / "tests/README.md").read_text()
     assert [name for name in PREREQUISITES if f"`{name}`" not in page] == []
 
 
