@@ -17,9 +17,11 @@ import dataclasses
 import enum
 import importlib
 import inspect
+import json
 import re
 import sys
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Any, Final
 
 import httpx
@@ -35,7 +37,11 @@ PUBLIC_MODULES: Final = (
     "kotobadb",
 )
 SEPARATOR: Final = " > "
-_PACKAGES: Final = ("app", "cluster_core", "kotoba_", "kotobadb")
+_PACKAGES: Final = ("app", "cluster_core", "kotoba_", "kotobadb", "pytest_kotoba")
+_LISTINGS: Final = (
+    "SHOW PROCEDURES YIELD name, argumentDescription, returnDescription",
+    "SHOW FUNCTIONS YIELD name, argumentDescription RETURN name, argumentDescription, []",
+)
 
 Fact = tuple[tuple[str, ...], str]
 Surface = dict[str, str]
@@ -45,7 +51,8 @@ def describe(modules: Iterable[str] = PUBLIC_MODULES) -> Surface:
     # The old import paths work in every release.
     from app.main import create_api
 
-    facts = [*_routes(create_api().openapi()), *_settings(), *asyncio.run(_metrics())]
+    facts = [*_routes(create_api().openapi()), *_settings(), *asyncio.run(_of_a_server())]
+    facts += [*_neo4j_codes(), *_chart_values(), *_fixtures()]
     cli = importlib.import_module("app.cli")
     for name, program in (("kotoba", cli.client_app), ("kotoba-cluster", cli.server_app)):
         facts += _command(("command", name), typer.main.get_command(program))
@@ -170,7 +177,7 @@ def _settings() -> Iterator[Fact]:
         yield from ((("setting", name), "") for name in names)
 
 
-async def _metrics() -> list[Fact]:
+async def _of_a_server() -> list[Fact]:
     from app.main import create_app
     from cluster_core.config import ClusterConfig
 
@@ -184,8 +191,53 @@ async def _metrics() -> list[Fact]:
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
             await client.get("/v1/status")
             text = (await client.get("/metrics")).text
+        procedures, functions = [
+            (await cluster.execute_cypher(listing)).rows for listing in _LISTINGS
+        ]
     finally:
         await cluster.stop()
+    return [*_metrics(text), *_routines("procedure", procedures), *_routines("function", functions)]
+
+
+def _routines(kind: str, rows: Iterable[list[Any]]) -> Iterator[Fact]:
+    """Cypher passes arguments by position. A function may have a row for each arity."""
+    yield (kind,), ""
+    for name, arguments, outputs in rows:
+        yield (kind, name), ""
+        required = sum("default" not in argument for argument in arguments)
+        for count in range(required, len(arguments) + 1):
+            yield (kind, name, f"{count} arguments"), ""
+        yield from (((kind, name, f"yields {output['name']}"), "") for output in outputs)
+
+
+def _neo4j_codes() -> Iterator[Fact]:
+    source = inspect.getsource(importlib.import_module("kotoba_server.gateway.neo4j.errors"))
+    yield ("neo4j code",), ""
+    for code in re.findall(r'"((?:Client|Database|Transient)Error\.[\w.]+)"', source):
+        yield ("neo4j code", code), ""
+
+
+def _chart_values() -> Iterator[Fact]:
+    def values(path: tuple[str, ...], schema: dict[str, Any]) -> Iterator[Fact]:
+        yield path, ""
+        yield from (((*path, f"value {value!r}"), "") for value in schema.get("enum", ()))
+        for name, inner in schema.get("properties", {}).items():
+            yield from values((*path, name), inner)
+
+    root = Path(inspect.getfile(importlib.import_module("cluster_core"))).parents[1]
+    return values(("helm value",), json.loads((root / "helm/values.schema.json").read_text()))
+
+
+def _fixtures() -> Iterator[Fact]:
+    plugin = importlib.import_module("pytest_kotoba")
+    yield ("pytest",), ""
+    for name in plugin.__all__:
+        yield ("pytest", name), ""
+        if inspect.isclass(value := getattr(plugin, name)):
+            yield from _members(("pytest", name), value)
+
+
+def _metrics(text: str) -> list[Fact]:
     facts: list[Fact] = [(("metric",), "")]
     for family in text_string_to_metric_families(text):
         if family.name.startswith("kotoba_"):
