@@ -66,6 +66,8 @@ class Subject(StrEnum):
     QUERIES = "Query limits"
     CONCURRENCY = "Concurrency limits"
     API_KEYS = "Limits per API key"
+    TUNING = "Tuning"
+    """The sizes and paces of internal steps, which change no result."""
 
 
 class SettingSpec(NamedTuple):
@@ -170,7 +172,7 @@ class ReplicationConfig:
     clock_offset_ms_max: int = 500
     snapshot_chunk_bytes: int = 256 << 10
     """Snapshot data that sender and receiver hold in memory."""
-    snapshot_bytes_per_s: int = _setting(64 << 20, Subject.STORAGE, ge=1_024)
+    snapshot_bytes_per_s: int = _setting(64 << 20, Subject.TUNING, ge=1_024)
     """Total rate at which this server receives snapshots, for replicas that are new or too far
     behind.
 
@@ -184,7 +186,7 @@ class ReplicationConfig:
     consistency_check_interval_ms: int = _setting(300_000, Subject.STORAGE, ge=1_000)
     """Interval between consistency checks of a partition's replicas. A replica that differs is
     reported and rebuilt."""
-    consistency_check_share: float = _setting(0.01, Subject.STORAGE, gt=0, le=1)
+    consistency_check_share: float = _setting(0.01, Subject.TUNING, gt=0, le=1)
     """Share of one core that all consistency checks together may use.
 
     The default is about 7,500 pairs/s."""
@@ -216,7 +218,7 @@ class StorageConfig:
     """Memory for all vector and full-text indexes (``search/``). One that does not fit fails."""
     reopen_after_ms: int = 500
     """Delay between attempts to reopen the store after a full disk; backs off to ten times."""
-    scrub_bytes_per_s: int = _setting(8 << 20, Subject.STORAGE, ge=0)
+    scrub_bytes_per_s: int = _setting(8 << 20, Subject.TUNING, ge=0)
     """Rate at which the background scrub reads the store's files to find damage. It pauses for
     consistency_check_interval_ms between passes. 0 turns it off.
 
@@ -317,12 +319,12 @@ class LimitConfig:
     statement_bytes_max: int = _setting(0, Subject.TRANSACTIONS, ge=1_024)
     """Maximum bytes that a Cypher transaction writes. If only --body-bytes-max is given, it applies
     here too."""
-    validated_changes_max: int = _setting(10_000, Subject.TRANSACTIONS, le=100_000)
+    validated_changes_max: int = _setting(10_000, Subject.TUNING, le=100_000)
     """Maximum changes of one partition that are checked in one step against the searches of a
     Cypher transaction that writes. With more, it commits in several steps."""
-    segment_parts_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    segment_parts_max: int = _setting(1_000, Subject.TUNING, le=10_000)
     """Maximum changes that a partition prepares in one step of a large Cypher transaction."""
-    segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)
+    segment_bytes_max: int = _setting(1 << 20, Subject.TUNING, ge=1_024, le=4 << 20)
     """Bytes of changes after which such a step ends."""
     detach_edges_max: int = _setting(
         2_000_000, Subject.TRANSACTIONS, budget_divisor=2_048, le=100_000_000
@@ -335,9 +337,9 @@ class LimitConfig:
     a larger node in chunks.
 
     A JSON transaction deletes all edges at once."""
-    detach_step_edges_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    detach_step_edges_max: int = _setting(1_000, Subject.TUNING, le=10_000)
     """A node with more edges than this is deleted in chunks."""
-    detach_chunk_keys_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    detach_chunk_keys_max: int = _setting(1_000, Subject.TUNING, le=10_000)
     """Keys in one such chunk, which is one log entry."""
     row_order: Literal["any", "created"] = _setting("any", Subject.QUERIES)
     """For tests: with created, small Cypher scans and hops are sorted by creation, as on a fresh
@@ -400,7 +402,7 @@ class LimitConfig:
     Each may use about 300 MB."""
     open_transactions_max: int = _setting(1_024, Subject.CONCURRENCY)
     """Maximum open Cypher transactions at this server."""
-    concurrent_batches_max: int = _setting(3, Subject.CONCURRENCY)
+    concurrent_batches_max: int = _setting(3, Subject.TUNING)
     """Batches that one IN CONCURRENT TRANSACTIONS runs at a time.
 
     They share one core, so more only overlap further waits for commits."""
