@@ -111,6 +111,7 @@ nav:
       - reference/neo4j-features.md
       - reference/neo4j-differences.md
       - reference/libraries.md
+      - reference/stability.md
       - reference/glossary.md
       - reference/changelog.md
       - Security policy: reference/security-policy.md
