@@ -1,4 +1,4 @@
-"""Tests that every file which states the release number has that of ``common/release.py``."""
+"""Tests that every part of a release has the number of ``common/release.py``, and its licences."""
 
 import json
 import re
@@ -58,3 +58,18 @@ def test_examples_show_the_version(name, pattern):
 
 def test_the_helm_chart_has_the_version():
     assert re.findall(r"(?m)^(?:v|appV)ersion: (.+)", text_of("helm/Chart.yaml")) == [VERSION] * 2
+
+
+@pytest.mark.parametrize("folder", ["clients/python", "clients/typescript", "helm"])
+def test_a_package_carries_the_licence(folder: str) -> None:
+    assert text_of(f"{folder}/LICENSE") == text_of("LICENSE")
+
+
+def test_the_dashboard_carries_the_licences_of_what_it_bundles() -> None:
+    notices = text_of("app/kotoba_server/gateway/page/licenses.txt")
+    direct = json.loads(text_of("clients/dashboard/package.json"))["dependencies"].keys()
+    indirect = {"@lezer/common", "jwt-decode"}
+    for name in (direct - {"esbuild"}) | indirect:
+        assert f"\n{name} " in notices
+        assert text_of(f"clients/dashboard/node_modules/{name}/LICENSE").strip() in notices
+    assert "\nesbuild " not in notices
