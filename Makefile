@@ -11,8 +11,10 @@ PINS := -c constraints.txt --build-constraint constraints.txt
 PINNED := install --quiet --disable-pip-version-check $(PINS)
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
+WITH_NODE := PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH"
 LOWEST := .venv/lowest
 AUDIT := .venv/audit
+BOM := .venv/bom
 DOCS := .venv/docs
 DOCS_READY := $(DOCS)/.ready
 DASHBOARD := app/kotoba_server/gateway/page/index.html
@@ -79,7 +81,7 @@ help:
 	@echo "  make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "  make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "  make soak             kill, pause and partition real processes, for a minute per test"
-	@echo "  make audit            look up known vulnerabilities of the pinned Python packages"
+	@echo "  make audit            look up known vulnerabilities of the pinned Python and npm packages"
 	@echo "Compare"
 	@echo "  make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded|compiled"
 	@echo "  make tck-all          run it in each of those modes"
@@ -98,7 +100,7 @@ help:
 	@echo "  make docs             build the manual as a site with search, in site/"
 	@echo "  make reference        regenerate the command-line and configuration references"
 	@echo "  make screenshots      retake the screenshots in README.md and docs/"
-	@echo "  make release          build the wheel, the Helm chart and the manual in dist/, and try the wheel; needs helm"
+	@echo "  make release          build the server, the clients, the Helm chart and the manual in dist/; needs helm"
 	@echo "  make clean            remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
@@ -121,7 +123,7 @@ $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json 
 	@test -x $(CLIENTS)/bin/python || $(PYTHON) -m venv --without-pip $(CLIENTS)
 	@$(PIP) --python $(CLIENTS) install --quiet --disable-pip-version-check \
 	  --build-constraint constraints.txt -r clients/requirements.txt -e clients/python
-	@for package in typescript dashboard; do PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" \
+	@for package in typescript dashboard; do $(WITH_NODE) \
 	  npm ci --prefix clients/$$package --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null || exit; done
 	@touch $(CLIENTS_READY)
 
@@ -132,7 +134,7 @@ $(DOCS_READY): pyproject.toml constraints.txt | $(READY)
 
 # An installation builds the dashboard through clients/dashboard/hatch_build.py instead.
 $(DASHBOARD): $(DASHBOARD_SOURCES) | $(CLIENTS_READY)
-	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent build
+	@$(WITH_NODE) npm run --prefix clients/dashboard --silent build
 
 run: $(READY)
 	@$(BIN)/kotoba-cluster dev
@@ -243,13 +245,16 @@ lint: $(READY) $(CLIENTS_READY)
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
-	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
+	@$(WITH_NODE) npm run --prefix clients/dashboard --silent check
 
 # Not in a tier: its verdict on a commit changes whenever an advisory is published.
-audit: $(READY)
+audit: $(READY) $(CLIENTS_READY)
 	@test -x $(AUDIT)/bin/python || $(PYTHON) -m venv --without-pip $(AUDIT)
 	@$(PIP) --python $(AUDIT) $(PINNED) --group audit
-	$(AUDIT)/bin/pip-audit --strict --no-deps --disable-pip --requirement constraints.txt
+	status=0; \
+	  $(AUDIT)/bin/pip-audit --strict --no-deps --disable-pip --requirement constraints.txt || status=1; \
+	  for package in typescript dashboard; do $(WITH_NODE) npm audit --prefix clients/$$package || status=1; done; \
+	  exit $$status
 
 sim: $(READY)
 	@$(SIMULATE) --backups --first $(FIRST) --count $(SEEDS)
@@ -326,13 +331,21 @@ reference: $(READY)
 screenshots: $(TOOLS_READY) $(DASHBOARD)
 	@$(BIN)/python -m tests.dashboard.screenshots
 
-release: docs
+release: VERSION = $(shell sed -n 's/^VERSION = "\(.*\)"/\1/p' cluster_core/common/release.py)
+release: docs $(CLIENTS_READY)
 	@command -v helm >/dev/null || { echo "helm is needed to package the chart" >&2; exit 2; }
-	rm -rf dist
-	$(PIP) wheel --quiet --disable-pip-version-check --build-constraint constraints.txt --no-deps --wheel-dir dist .
+	@test -x $(BOM)/bin/python || $(PYTHON) -m venv --without-pip $(BOM)
+	@$(PIP) --python $(BOM) $(PINNED) --group bom
+	rm -rf dist clients/typescript/dist
+	$(WITH_NODE) $(PIP) wheel --quiet --disable-pip-version-check --build-constraint constraints.txt --no-deps --wheel-dir dist . ./clients/python
+	cd clients/typescript && $(WITH_NODE) npm pack --loglevel=error --pack-destination ../../dist
 	helm package helm --destination dist
 	tar -czf dist/manual.tar.gz site
-	.ci/try-wheel "$$(command -v $(PYTHON))" dist/*.whl
+	.ci/wheel-bom $(BIN)/python $(BOM)/bin/cyclonedx-py pyproject.toml dist/kotoba_db_cluster-*.whl
+	.ci/wheel-bom $(BIN)/python $(BOM)/bin/cyclonedx-py clients/python/pyproject.toml dist/kotoba_client-*.whl
+	$(WITH_NODE) npm run --prefix clients/dashboard --silent bom > dist/kotoba-dashboard-$(VERSION).cdx.json
+	.ci/try-wheel "$$(command -v $(PYTHON))" dist/kotoba_db_cluster-*.whl
+	cd dist && shasum -a 256 * > SHA256SUMS
 
 clean:
 	rm -rf .venv build dist site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis

@@ -99,7 +99,7 @@ jobs:
           kind load docker-image --name kotoba "$KOTOBA_TEST_IMAGE" "$KOTOBA_TEST_PREVIOUS_IMAGE"
       - run: make test-kubernetes
 
-  # Runs pip-audit on the pinned Python packages.
+  # Looks up known vulnerabilities of the pinned Python and npm packages.
   audit:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -120,6 +120,7 @@ jobs:
       - run: |
           docker build --tag "kotoba-db-cluster:${GITHUB_REF_NAME#v}" .
           docker save "kotoba-db-cluster:${GITHUB_REF_NAME#v}" | gzip > dist/image.tar.gz
+          cd dist && shasum -a 256 image.tar.gz >> SHA256SUMS
       - uses: actions/upload-artifact@v7
         with:
           name: release
