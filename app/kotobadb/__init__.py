@@ -20,7 +20,15 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from kotoba_client import Client
+try:
+    from kotoba_client import Client
+except ImportError:
+    from kotoba_server.installation import missing_client
+
+    if _repair := missing_client():
+        raise ImportError(_repair, name="kotoba_client") from None
+    raise
+
 from kotoba_client.progress import Progress
 from kotobadb._connection import OpenedConnection, OpenFailed
 from kotobadb._graph_load import GraphLoadResult, load_tables

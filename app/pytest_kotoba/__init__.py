@@ -74,12 +74,15 @@ class Servers:
             child.kill()
 
     def _request(self, action: str, number: int) -> dict[str, Any]:
+        from kotoba_server.installation import missing_client
         from kotoba_server.platforms import is_posix, needs_posix
         from kotoba_server.standalone.child import Child
 
         if not is_posix():
             pytest.fail(needs_posix("a Kotoba server"), pytrace=False)
         if self._child is None or not self._child.is_running:
+            if repair := missing_client():
+                pytest.fail(repair, pytrace=False)
             self.close()
             self._child = Child("scratch_servers")
         try:

@@ -19,6 +19,7 @@ from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
 from kotoba_server.cli.output_encoding import escape_unencodable_output, use_utf8_in_pipes
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.installation import missing_client
 from kotoba_server.platforms import is_posix, needs_posix
 from kotoba_server.process_tuning import tune_process
 
@@ -71,6 +72,10 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
         return _complain(name, told, error.exit_code)
     except CommandFailed as error:
         return _complain(name, str(error), error.exit_code)
+    except ImportError:
+        if repair := missing_client():
+            return _complain(name, repair, 1)
+        raise
     except BrokenPipeError:
         # The reader closed the pipe, so nothing more may be flushed into it.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

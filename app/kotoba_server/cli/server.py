@@ -12,7 +12,8 @@ from typer.core import TyperGroup
 from cluster_core.common.config import Subject
 from kotoba_server.cli.options import Version, new_app
 from kotoba_server.cli.recover import recover_app
-from kotoba_server.command_errors import CommandFailed
+from kotoba_server.command_errors import CommandFailed, warn
+from kotoba_server.installation import missing_client
 from kotoba_server.settings import (
     VARIABLES_ONLY,
     NodeSettings,
@@ -68,6 +69,8 @@ def _serve(context: typer.Context, **given: Any) -> None:
         return
     from kotoba_server.daemon.serve import serve
 
+    if repair := missing_client():  # the rest works, so a restart must not fail
+        warn(f"plugins and Arrow results will fail, because {repair}")
     serve(given)
 
 
