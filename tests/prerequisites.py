@@ -25,6 +25,7 @@ PREREQUISITES: Final = {
     "go": "Debian's golang-go and golang-gopkg-validator.v2-dev",
     "grafana": "the real image of Grafana",
     "java": "Debian's default-jdk-headless and libjakarta-annotation-api-java",
+    "jdk17": "JDK 17, for Spark, in JAVA_HOME or /usr/lib/jvm",
     "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",
     "logrotate": "logrotate",
