@@ -130,4 +130,5 @@ nav:
       - internals/jobs.md
       - internals/formats.md
       - internals/testing.md
+      - internals/test-details.md
       - internals/rust-crate.md

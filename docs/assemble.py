@@ -19,6 +19,7 @@ _INCLUDED: Final = {
     _ROOT / "SECURITY.md": _DOCS / "reference/security-policy.md",
     _ROOT / "clients/python/README.md": _DOCS / "use/python-client.md",
     _ROOT / "clients/typescript/README.md": _DOCS / "use/typescript-client.md",
+    _ROOT / "tests/README.md": _DOCS / "internals/test-details.md",
 }
 _PLACES: Final = {**_INCLUDED, _ROOT / "README.md": _DOCS / "index.md"}
 _RELATIVE_LINK: Final = re.compile(r"(?<=\]\()[\w./-]+\.\w+(?=[#)])")
