@@ -28,6 +28,7 @@ import httpx
 import typer
 
 from benchmarks.availability.interference.loads import REPORT
+from benchmarks.availability.visitors import VISITORS
 from benchmarks.harness.command import say
 from benchmarks.harness.cpu_probe import LoopTime, probe_until, time_loop
 from benchmarks.harness.cypher.probes import (
@@ -91,6 +92,7 @@ _MIX: Final = {
         2,
     ),
     "report": Probe(REPORT, 0.1),
+    **VISITORS,
 }
 
 

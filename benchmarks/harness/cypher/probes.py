@@ -10,9 +10,10 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from itertools import count
 from random import Random, randrange
 from threading import Event
@@ -52,6 +53,8 @@ class Probe(NamedTuple):
 
     text: str
     per_s: float
+    visit: Callable[[Bench, str], object] | None = None
+    """If given, it sends the text each time, over a connection that it opens and closes."""
 
 
 class Sample(NamedTuple):
@@ -134,7 +137,7 @@ class Bench:
 
         with ExitStack() as stack, ThreadPoolExecutor(len(probes)) as pool:
             schedules = [
-                send_on_schedule(name, probe, stack.enter_context(self.connect()), wait_until)
+                send_on_schedule(name, probe, stack.enter_context(self._client(probe)), wait_until)
                 for name, probe in probes.items()
             ]
             clients = pool.map(list[Sample], schedules)
@@ -144,6 +147,9 @@ class Bench:
                 ended = time.monotonic()
                 stopped.set()
                 samples += [sample for client in clients for sample in client]
+
+    def _client(self, probe: Probe) -> AbstractContextManager[Callable[[str], object]]:
+        return self.connect() if probe.visit is None else nullcontext(partial(probe.visit, self))
 
 
 def send_on_schedule(
