@@ -261,6 +261,15 @@ def test_a_row_that_begins_like_a_comment_is_kept_with_a_note(tmp_path, first):
     assert "line 1 is a row; if it is a header, add --skip-lines 1" in source.notes
 
 
+@pytest.mark.parametrize(
+    "content",
+    ["% Arabica,Kyoto\nTim,Oslo\n", "# 1 Hits,Ada\nBest of,Bob\n", "#ai,none yet\n#ml,5\n#db,7\n"],
+)
+def test_a_value_that_begins_with_a_comment_mark_is_no_header(tmp_path, content):
+    rows = read(tmp_path, content, node_header="x,y")
+    assert [",".join(row.values()) for row in rows] == content.splitlines()
+
+
 def test_a_quoted_header_is_skipped_if_commented_and_otherwise_noted(tmp_path):
     files = {"a.csv": '"#id","title"\n"stop","km"\n1,5\n'}
     ((source, rows),) = planned(tmp_path, files, ["a.csv"], node_header="x,y")

@@ -138,7 +138,8 @@ def is_commented_header(record: Record, below: Sequence[Record], given: Sequence
     if names == [""]:
         return len(given) > 1
     rows = [one.fields for one in below if len(one.fields) == len(names)]
-    is_apart = record.text.startswith(f"{mark[0]} ")
+    # A value may begin like a comment, as "% Arabica" and "# 1 Hits" do.
+    is_apart = re.match(r"#+ +(?![ \d])", record.text) is not None
     if is_apart and not any(one.text.startswith(f"{mark[0]} ") for one in below):
         return not names[0] or not any(map(_NUMBER_OR_DATE.fullmatch, names))
     if not all(names) or any(map(_NUMBER_OR_DATE.fullmatch, names)):
@@ -148,7 +149,8 @@ def is_commented_header(record: Record, below: Sequence[Record], given: Sequence
     ]
     if any(not set(names).isdisjoint(column) for column in columns):
         return False
-    if any(map(_heads_numbers, names, columns)):
+    has_marked_rows = any(COMMENT_MARK.match(row[0]) for row in rows)
+    if not has_marked_rows and any(map(_heads_numbers, names, columns)):
         return True
     if any(COMMENT_MARK.match(one.text) for one in below):
         return names == list(given)
