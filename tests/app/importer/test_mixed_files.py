@@ -44,6 +44,13 @@ def test_a_node_with_a_period_stays_a_node(tmp_path):
     assert (node.properties, edge.source) == (event, node.key)
 
 
+@pytest.mark.parametrize("gap", [{"to": None}, {}], ids=["null", "absent"])
+def test_a_row_that_lacks_one_end_does_not_divide_its_file(tmp_path, gap):
+    mails = [{"id": 1, "from": "a", "to": "b", "type": "R"}, {"id": 2, "from": "b", **gap}]
+    rows = divided(tmp_path, lines(*mails))
+    assert list(map(type, rows)) == [NodeRow, NodeRow, EdgeRow, BadRow]
+
+
 def test_nodes_that_refer_to_their_parents_stay_nodes(tmp_path):
     rows = divided(tmp_path, lines({"id": 1}, {"id": 2, "source": 2, "target": 1, "type": "R"}))
     assert list(map(type, rows)) == [NodeRow, NodeRow, BadRow, EdgeRow]

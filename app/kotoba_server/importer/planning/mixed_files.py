@@ -57,6 +57,8 @@ def _mixed(source: Source) -> Mixed | None:
     edges = list(islice(_fields(documents("edges"), kept), FIRST_EDGES))
     if not nodes or not edges:
         return None
+    if _are_incomplete_edges(nodes, edges, ends):
+        return None
     if declares_roles(list(chain(*nodes, *edges))):
         return Mixed(ends, None)
     if _have_other_ends(source, nodes, edges, ends) or _are_own_ends(nodes[0], edges, ends):
@@ -73,6 +75,15 @@ def _is_one_list(source: Source) -> bool:
         if not (isinstance(edges, Documents) and isinstance(nodes, Documents)):
             return False
         return list(islice(edges.documents, 1)) == list(islice(nodes.documents, 1))
+
+
+def _are_incomplete_edges(nodes: _Objects, edges: _Objects, ends: Pair) -> bool:
+    """Test whether each supposed node is like an edge that lacks one end, as a tree's root is."""
+    keys = set(chain(*edges))
+    return all(
+        node.keys() <= keys and sum(node.get(key) not in (None, "") for key in ends) == 1
+        for node in nodes
+    )
 
 
 def _have_other_ends(source: Source, nodes: _Objects, edges: _Objects, ends: Pair) -> bool:
