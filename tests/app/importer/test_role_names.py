@@ -82,6 +82,14 @@ def test_a_mapping_may_rename_complete_or_reverse_the_ends(tmp_path, start, end,
     assert_read_alike(tmp_path, {start: "a", end: "b", "type": "R"}, columns=columns)
 
 
+@pytest.mark.parametrize("file", ["", "*:"])
+def test_a_mapping_that_reverses_a_table_reverses_a_graph_only_by_name(tmp_path, file):
+    files = graph_file({"source": "a", "target": "b"}) | {"e.csv": "source,target\na,b\n"}
+    columns = [f"{file}source=:END_ID", f"{file}target=:START_ID"]
+    a, b, *edges = rows_of(tmp_path, files, ["g.json"], ["R=g.json", "R=e.csv"], columns=columns)
+    assert [edge.source for edge in edges] == [b.key if file else a.key, b.key]
+
+
 def test_a_graph_without_known_ends_is_refused_with_its_keys(tmp_path):
     files = graph_file({"x": "a", "y": "b"})
     with pytest.raises(BadSource, match=r"\(x, y\); add --map KEY=:START_ID"):

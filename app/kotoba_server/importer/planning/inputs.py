@@ -19,6 +19,7 @@ from dataclasses import fields, replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from glob import iglob
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -26,7 +27,8 @@ from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.database import program
 from kotoba_server.importer.formats import FORMATS, guess_format
 from kotoba_server.importer.model.columns import BadColumn, name_in, parse_column
-from kotoba_server.importer.model.content import Cells, Table
+from kotoba_server.importer.model.content import Cells, Graph, Table
+from kotoba_server.importer.model.role_names import RESERVED_ENDS
 from kotoba_server.importer.model.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.arango import with_document_handles
@@ -273,16 +275,40 @@ class _Mapping(NamedTuple):
     def applies_to(self, source: Source) -> bool:
         return self.file is None or _is_named(source.path, self.file)
 
+    def matches(self, field: str) -> bool:
+        return self.column in (field.strip(), name_in(field) or None)
+
 
 def _with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Source]:
     """Give each source its mappings. Raises BadSource for one that matches no column."""
     mappings = [_parsed(text, sources) for text in texts]
     mappings.sort(key=lambda mapping: mapping.file is not None)  # a file's own mapping wins
-    mapped = [
-        replace(source, columns={m.column: m.spec for m in mappings if m.applies_to(source)})
-        for source in sources
-    ]
+    spared = {mapping: _spared_graphs(mapping, sources) for mapping in mappings}
+    mapped = []
+    for source in sources:
+        own = (one for one in mappings if one.applies_to(source) and source not in spared[one])
+        mapped.append(replace(source, columns={one.column: one.spec for one in own}))
     return _with_kept_wrappers(mapped, mappings)
+
+
+def _spared_graphs(mapping: _Mapping, sources: Sequence[Source]) -> list[Source]:
+    """Return the graph files whose own ends stay, because the mapping is meant for a table.
+
+    Otherwise ``--map source=:END_ID`` would also reverse each graph that is imported beside it.
+    """
+    if mapping.file is not None or mapping.column not in chain(*RESERVED_ENDS):
+        return []
+    if parse_column(mapping.spec).role not in ("start", "end"):
+        return []
+    graphs = list(filter(_is_graph, sources))
+    tables = (source for source in sources if graphs and source not in graphs)
+    headers = (text for table in tables for text in field_names(table))
+    return graphs if any(map(mapping.matches, headers)) else []
+
+
+def _is_graph(source: Source) -> bool:
+    with content_of(source) as content:
+        return isinstance(content, Graph)
 
 
 def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping]) -> list[Source]:
@@ -351,7 +377,7 @@ def _require_match(mapping: _Mapping, sources: Sequence[Source]) -> None:
     names: dict[str, str] = {}
     for source in sources:
         for text in field_names(source):
-            if mapping.column in (text.strip(), name_in(text) or None):
+            if mapping.matches(text):
                 return
             if len(names) < _NAMES_MAX and not text.startswith("#"):
                 name = name_in(text) or text.strip()
