@@ -70,20 +70,17 @@ class Bucket:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self._sends_checksums = False
-        """Only once the store has asked for them, since some stores refuse such an upload."""
 
     @cached_property
     def _store(self) -> ObjectStore:
         return self._open()
 
-    def _open(self) -> ObjectStore:
+    def _open(self, **config: Any) -> ObjectStore:
         prefix = PREFIXES[self.url.partition(":")[0]]
         if (problem := malformed_setting(prefix, os.environ)) is not None:
             raise ValueError(problem)
         options: Any = client_options(prefix, os.environ, REQUEST_S)
         retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=RETRY_S)}
-        config: Any = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
         return from_url(self.url, client_options=options, retry_config=retries, **config)
 
     async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
@@ -146,9 +143,10 @@ class Bucket:
             except BaseError as error:
                 if not (self.url.startswith("s3:") and _NEEDS_CHECKSUM.search(str(error))):
                     raise
-                self._sends_checksums = True
-                self._store = self._open()
-                self._store.put(name, content, mode=mode, use_multipart=False)
+                # Some stores refuse checksums, so they become the rule only once one has worked.
+                with_checksums = self._open(checksum_algorithm="SHA256")
+                with_checksums.put(name, content, mode=mode, use_multipart=False)
+                self._store = with_checksums
         except (AlreadyExistsError, PreconditionError):
             if overwrite:
                 raise
@@ -167,10 +165,10 @@ class Folder(Bucket):
     folder must exist: a missing one may be an unmounted disk.
     """
 
-    def _open(self) -> ObjectStore:
+    def _open(self, **config: Any) -> ObjectStore:
         if not os.path.isdir(self.url):
             raise FileNotFoundError("there is no such folder")
-        return LocalStore(self.url, automatic_cleanup=True)
+        return LocalStore(self.url, automatic_cleanup=True, **config)
 
     def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
         store, draft = self._open(), f"{name}.{uuid4().hex}.part"

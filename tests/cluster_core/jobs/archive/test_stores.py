@@ -51,6 +51,8 @@ def endpoint(monkeypatch):
                 ("plain", True): "Unsupported header",
                 ("full", False): "The bucket&apos;s quota is used up",
             }.get((bucket, has_checksum))
+            if self.path.endswith("/retained") and not has_checksum:
+                message = "The object is protected by Object Lock"
             body = f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>"
             self.send_response(400 if message else 200)
             self.send_header("ETag", '"1"')
@@ -155,6 +157,14 @@ async def test_an_upload_has_a_checksum_once_the_store_has_asked_for_one(bucket,
     assert await target.create("first", b"content")
     await target.put("second", b"content")
     assert checksums == UPLOADS
+
+
+async def test_a_refused_checksum_is_not_sent_again():
+    target = Bucket("s3://plain/graph")
+    with pytest.raises(TargetFailed):
+        await target.put("retained", b"content")
+    await target.put("other", b"content")
+    assert UPLOADS == [False, True, False]
 
 
 async def test_an_error_keeps_the_message_of_the_store():
