@@ -12,6 +12,7 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.reports.deployment import Notice
+from cluster_core.common.security.principals import ALL_DATABASES, Permission
 
 __all__ = ["Catalog", "Request", "Row"]
 
@@ -38,3 +39,9 @@ class Request(NamedTuple):
     deadline: float
     notify: Callable[[Notice, str], None] = lambda _notice, _description: None
     """Adds a notification to the result of a command."""
+
+    def may(self, *actions: Permission) -> bool:
+        """Test whether the client is an administrator, or a user with these DBMS privileges."""
+        principal = self.client.principal
+        is_granted = all(principal.may(action, ALL_DATABASES) for action in actions)
+        return self.client.is_admin or (principal.is_user and is_granted)

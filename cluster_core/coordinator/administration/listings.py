@@ -14,7 +14,6 @@ from cluster_core.catalog.access.effective import effective
 from cluster_core.catalog.access.principals import Principals, key_principal
 from cluster_core.catalog.access.privilege_forms import Form, form_of_grant, forms_of
 from cluster_core.catalog.access.users import (
-    ALL_DATABASES,
     HOME_DATABASE,
     PUBLIC,
     Grant,
@@ -31,7 +30,7 @@ from cluster_core.catalog.credentials import (
     Role,
 )
 from cluster_core.common.reports.activity import DATABASE
-from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Permission, Principal
+from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal
 from cluster_core.coordinator.administration.aliases import listed_aliases
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
@@ -86,12 +85,6 @@ async def _own_principal(request: Request) -> Principal:
         return client.principal
     keys = {key.id: key for key in _key_principals(await _credentials(request))}
     return keys.get(client.key_id) or Principal(client.username, client.key_id)
-
-
-def _may(request: Request, *actions: Permission) -> bool:
-    client, principal = request.client, request.client.principal
-    is_granted = all(principal.may(action, ALL_DATABASES) for action in actions)
-    return client.is_admin or (principal.is_user and is_granted)
 
 
 async def _current_user(request: Request) -> list[Row]:
@@ -159,7 +152,7 @@ async def _held_by_users(request: Request, names: list[Any] | None = None) -> li
             if privilege in held
         ]
     wanted = {own.name} if names is None else _names(names)
-    sees_others = _may(request, "show_privilege", "show_user")
+    sees_others = request.may("show_privilege", "show_user")
     if not sees_others and not (own.is_user and wanted <= {own.name}):
         raise Forbidden(
             "Permission denied: the privileges of another user require the role admin, or SHOW "
@@ -229,10 +222,10 @@ async def _executors(request: Request, *user: str | None) -> list[Row]:
 
     The roles include those of API keys. The custom ones need ``SHOW ROLE``.
     """
-    table, sees_users = request.catalog.credentials, _may(request, "show_user")
+    table, sees_users = request.catalog.credentials, request.may("show_user")
     if not user:
         known = table.principals(may_be_old=True)
-        roles = known.roles if _may(request, "show_role") else BUILT_IN_ROLES
+        roles = known.roles if request.may("show_role") else BUILT_IN_ROLES
         found = [key_principal(ApiKey("", role, role, b"", 0)) for role in get_args(Role)]
         found += [_of_role(known.roles[name], known) for name in roles]
     elif user[0] is None or (user[0] == request.client.username and not request.client.is_admin):

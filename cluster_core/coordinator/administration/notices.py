@@ -87,16 +87,18 @@ _FINDINGS: Final[dict[str, tuple[Notice, str]]] = {
 """Each description ends with a list of its subjects."""
 
 
-def _report(request: Request, findings: Iterable[tuple[str, str]]) -> None:
+def _report(request: Request, findings: Iterable[tuple[str, str]], *, named: bool = True) -> None:
     subjects: defaultdict[str, set[str]] = defaultdict(set)
     for finding, subject in findings:
         subjects[finding].add(subject)
     for finding, names in sorted(subjects.items()):
         notice, text = _FINDINGS[finding]
-        request.notify(notice, f"{text}: {_listed(names)}.")
+        request.notify(notice, f"{text}: {_listed(names, named=named)}.")
 
 
-def _listed(names: Collection[str]) -> str:
+def _listed(names: Collection[str], *, named: bool) -> str:
+    if not named:
+        return f"{len(names)} that you may not list"
     more = f" and {len(names) - _SHOWN_MAX} more" if len(names) > _SHOWN_MAX else ""
     return ", ".join(sorted(names)[:_SHOWN_MAX]) + more
 
@@ -189,6 +191,9 @@ async def review_switch(request: Request, name: str, before: str, after: str) ->
 
     A name that is no alias stands for itself. Rules that name a database stay with it, so clients
     of the alias may lose them. Rules ``ON HOME`` follow the alias, so the old target loses them.
+
+    A client that may not list them learns only their number. The exception is the roles that lose
+    denials, which whoever switches must know.
     """
     if before == after:
         return
@@ -206,7 +211,7 @@ async def review_switch(request: Request, name: str, before: str, after: str) ->
                     ("moved" if rule.is_denial else "left home", user.name) for rule in lost
                 )
                 await give_way()
-        _report(request, findings)
+        _report(request, findings, named=request.may("show_privilege", "show_user"))
 
 
 async def _review_new_target(
@@ -231,18 +236,19 @@ async def _review_new_target(
         for limited in accounts.limited_keys
         if before in limited.databases and after not in limited.databases
     }
-    changes: tuple[tuple[Notice, str, str, str, set[str]], ...] = (
-        ("surprise", "roles have denials", before, after, denied),
-        ("lost", "roles have grants", before, after, granted),
-        ("lost", "roles have denials", after, before, newly_denied),
-        ("lost", "API keys have privileges", before, after, keys),
+    sees_rules = request.may("show_privilege")
+    changes: tuple[tuple[Notice, str, str, str, set[str], bool], ...] = (
+        ("surprise", "roles have denials", before, after, denied, True),
+        ("lost", "roles have grants", before, after, granted, sees_rules),
+        ("lost", "roles have denials", after, before, newly_denied, sees_rules),
+        ("lost", "API keys have privileges", before, after, keys, request.client.is_admin),
     )
-    for notice, what, with_them, without, names in changes:
+    for notice, what, with_them, without, names, named in changes:
         if names:
             request.notify(
                 notice,
                 f"Privileges belong to the target of an alias. These {what} on `{with_them}` that "
-                f"they lack on `{without}`: {_listed(names)}.",
+                f"they lack on `{without}`: {_listed(names, named=named)}.",
             )
 
 

@@ -251,6 +251,18 @@ async def test_a_switch_names_those_whose_privileges_it_changes(admin, http, com
     await rows(admin, "DROP ALIAS live FOR DATABASE")
 
 
+async def test_a_switch_counts_those_whom_its_user_may_not_list(server, admin, http):
+    await add_user(admin, "switcher", "ALIAS MANAGEMENT ON DBMS")
+    await add_user(admin, "unlisted", "ACCESS ON DATABASE blue", "MATCH {*} ON HOME GRAPH")
+    await rows(admin, "ALTER USER unlisted SET HOME DATABASE app")
+    await http.post("/v1/keys", json={"name": "unlisted", "role": "reader", "databases": ["app"]})
+    async with connect(server, "switcher") as switcher:
+        warnings = await warnings_of(switcher, SWITCH)
+    for subject in ("roles have grants", "API keys", "Grants on the home database"):
+        assert any(subject in text and "that you may not list" in text for text in warnings)
+    assert "unlisted" not in "".join(warnings)
+
+
 async def test_each_command_needs_its_own_privilege(server, admin, http):
     actions = ("CREATE ALIAS", "ALTER ALIAS", "SHOW ALIAS", "DROP DATABASE")
     await add_user(admin, "eve", "ACCESS ON DATABASE *", *(f"{name} ON DBMS" for name in actions))
