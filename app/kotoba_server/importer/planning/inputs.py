@@ -1,9 +1,4 @@
-"""Input planning: turns the options of ``kotoba import`` into checked sources.
-
-``--map [FILE:]COLUMN=SPEC`` overrides a field of a header. ``FILE`` is a file's name as given, its
-base name, or a glob. ``COLUMN`` is the whole field, the name before its type, or a position such as
-``#2``.
-"""
+"""Input planning: turns the options of ``kotoba import`` into checked sources."""
 
 from __future__ import annotations
 
@@ -14,31 +9,25 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import fields, replace
-from difflib import get_close_matches
-from fnmatch import fnmatchcase
 from glob import iglob
-from itertools import chain
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.database import program
 from kotoba_server.importer.formats import FORMATS, guess_format
-from kotoba_server.importer.model.columns import BadColumn, name_in, parse_column
-from kotoba_server.importer.model.content import Cells, Graph, Table
-from kotoba_server.importer.model.role_names import RESERVED_ENDS
+from kotoba_server.importer.model.content import Cells, Table
 from kotoba_server.importer.model.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.arango import with_document_handles
 from kotoba_server.importer.planning.end_kinds import with_end_spaces
 from kotoba_server.importer.planning.inference import with_shared_types
-from kotoba_server.importer.planning.mixed_files import with_mixed_files
+from kotoba_server.importer.planning.mappings import split_mapping, with_mappings
 from kotoba_server.importer.planning.paths import Match, matches
 from kotoba_server.importer.planning.plain_headers import with_roles
 from kotoba_server.importer.planning.role_notes import with_role_notes
-from kotoba_server.importer.planning.samples import field_names, sample_of
+from kotoba_server.importer.planning.samples import sample_of
 from kotoba_server.importer.planning.string_lists import with_bracketed_lists
 from kotoba_server.importer.reading import content_of, holds_both
 
@@ -47,8 +36,6 @@ __all__ = ["sources_of"]
 _SCRIPT_SUFFIXES: Final = (".cypher", ".cql", ".cyp")
 _BOLT_URL: Final = re.compile(r"\b(neo4j|bolt)(\+s|\+ssc)?://")
 """Never quoted in a message, because it may contain a password."""
-_NAMES_MAX: Final = 1_000
-"""Column names that are kept to suggest one."""
 
 
 def sources_of(options: ImportOptions) -> list[Source]:
@@ -63,7 +50,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
         sources = [
             replace(source, has_nodes_elsewhere=source.path not in node_paths) for source in sources
         ]
-        sources = _with_mappings(sources + _other_kinds(sources), options.columns)
+        sources = with_mappings(sources + _other_kinds(sources), options.columns)
         samples = list(map(sample_of, sources))
         sources = [
             replace(source, notes=tuple(sample.notes))
@@ -95,7 +82,7 @@ def _check_spelling(options: ImportOptions) -> None:
         raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
     try:
         for text in options.columns:
-            _split_mapping(text)
+            split_mapping(text)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 
@@ -264,131 +251,3 @@ def _unescaped(text: str) -> str:
     if re.fullmatch(r"U\+[0-9A-Fa-f]{4}", text):
         return chr(int(text.removeprefix("U+"), 16))
     return "\t" if text.lower() in ("tab", "\\t") else text
-
-
-class _Mapping(NamedTuple):
-    text: str
-    file: str | None
-    column: str
-    spec: str
-
-    def applies_to(self, source: Source) -> bool:
-        return self.file is None or _is_named(source.path, self.file)
-
-    def matches(self, field: str) -> bool:
-        return self.column in (field.strip(), name_in(field) or None)
-
-
-def _with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Source]:
-    """Give each source its mappings. Raises BadSource for one that matches no column."""
-    mappings = [_parsed(text, sources) for text in texts]
-    mappings.sort(key=lambda mapping: mapping.file is not None)  # a file's own mapping wins
-    spared = {mapping: _spared_graphs(mapping, sources) for mapping in mappings}
-    mapped = []
-    for source in sources:
-        own = (one for one in mappings if one.applies_to(source) and source not in spared[one])
-        mapped.append(replace(source, columns={one.column: one.spec for one in own}))
-    return _with_kept_wrappers(mapped, mappings)
-
-
-def _spared_graphs(mapping: _Mapping, sources: Sequence[Source]) -> list[Source]:
-    """Return the graph files whose own ends stay, because the mapping is meant for a table.
-
-    Otherwise ``--map source=:END_ID`` would also reverse each graph that is imported beside it.
-    """
-    if mapping.file is not None or mapping.column not in chain(*RESERVED_ENDS):
-        return []
-    if parse_column(mapping.spec).role not in ("start", "end"):
-        return []
-    graphs = list(filter(_is_graph, sources))
-    tables = (source for source in sources if graphs and source not in graphs)
-    headers = (text for table in tables for text in field_names(table))
-    return graphs if any(map(mapping.matches, headers)) else []
-
-
-def _is_graph(source: Source) -> bool:
-    with content_of(source) as content:
-        return isinstance(content, Graph)
-
-
-def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping]) -> list[Source]:
-    """Decide which JSON wrappers are columns. Raises BadSource unless every mapping matches.
-
-    A mapped ``metadata`` or ``properties`` is one. ``data`` and ``attributes`` may hold a column
-    of their own name, so they are kept only to be ignored, and only if a mapping would otherwise
-    match nothing. The same condition applies to the list ``labels`` of a graph's nodes.
-    """
-
-    def keeping(*wrappers: str) -> list[Source]:
-        kept = (frozenset(source.columns.keys() & wrappers) for source in sources)
-        return with_mixed_files(
-            [replace(source, kept_wrappers=own) for source, own in zip(sources, kept, strict=True)]
-        )
-
-    usual = keeping("metadata", "properties")
-    try:
-        _require_matches(mappings, usual)
-    except BadSource:
-        # As in 0.8.0, keys inside a mapped `metadata` match if that is also a plain column.
-        if (lifted := keeping("properties")) != usual:
-            with suppress(BadSource):
-                _require_matches(mappings, lifted)
-                return usual
-        ignored = {one.column for one in mappings if parse_column(one.spec).role == "ignore"}
-        whole = keeping("metadata", "properties", "labels", *ignored & {"data", "attributes"})
-        if whole == usual:
-            raise
-        _require_matches(mappings, whole)
-        return whole
-    return usual
-
-
-def _require_matches(mappings: Sequence[_Mapping], sources: Sequence[Source]) -> None:
-    for mapping in mappings:
-        _require_match(mapping, list(filter(mapping.applies_to, sources)))
-
-
-def _split_mapping(text: str) -> tuple[str, str]:
-    """Return the ``[FILE:]COLUMN`` and the ``SPEC`` of a mapping. Raises BadSource."""
-    left, equals, spec = text.rpartition("=")
-    try:
-        if not equals:
-            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
-        parse_column(spec)
-    except BadColumn as error:
-        raise BadSource(f"--map: {error}") from None
-    return left, spec
-
-
-def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
-    left, spec = _split_mapping(text)
-    for colon in (place for place, character in enumerate(left) if character == ":"):
-        if any(_is_named(source.path, left[:colon]) for source in sources):
-            return _Mapping(text, left[:colon], left[colon + 1 :], spec)
-    return _Mapping(text, None, left, spec)
-
-
-def _is_named(path: Path, pattern: str) -> bool:
-    whole = str(Path(pattern))
-    return any(name == whole or fnmatchcase(name, whole) for name in (str(path), path.name))
-
-
-def _require_match(mapping: _Mapping, sources: Sequence[Source]) -> None:
-    names: dict[str, str] = {}
-    for source in sources:
-        for text in field_names(source):
-            if mapping.matches(text):
-                return
-            if len(names) < _NAMES_MAX and not text.startswith("#"):
-                name = name_in(text) or text.strip()
-                names[name.casefold()] = name
-    where = mapping.file or "any file"
-    why = f"--map {mapping.text}: there is no column {mapping.column!r} in {where}"
-    file, colon, _ = mapping.column.partition(":")
-    if colon and mapping.file is None and Path(file).suffix:
-        files = ", ".join(dict.fromkeys(source.path.name for source in sources))
-        raise BadSource(f"{why}, and {file} is not one of the files: {files}")
-    if close := get_close_matches(mapping.column.casefold(), names):
-        raise BadSource(f"{why}; did you mean {' or '.join(repr(names[one]) for one in close)}?")
-    listed = ", ".join(list(names.values())[:30])
-    raise BadSource(f"{why}; the columns are {listed}" if names else why)
