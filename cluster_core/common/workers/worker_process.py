@@ -3,7 +3,7 @@
 A task can spend long in one call of a library. So the kernel enforces the limits, with signals:
 
 - ``SIGPROF`` ends the process when a task has overrun its CPU time.
-- ``SIGVTALRM`` makes it measure its resident memory, and raise MemoryError beyond its allowance.
+- ``SIGALRM`` makes it measure its resident memory, and raise MemoryError beyond its allowance.
   ``data_limit`` stops code that ignores signals.
 """
 
@@ -23,7 +23,8 @@ __all__ = ["Request", "Task", "serve"]
 
 _OVERRUN_S: Final = 0.25
 _MEASURING_INTERVAL_S: Final = 0.002
-"""In this much CPU time, a task touches a few MiB at most."""
+"""In this time, a task touches a few MiB at most. It is real time: the timer of user time has the
+resolution of a tick, and stands still during page faults."""
 
 
 class Task(Protocol):
@@ -70,14 +71,15 @@ def _within(allowance_bytes: int, work: Callable[[], bytes]) -> bytes:
         if is_working:  # a signal may be handled late
             if resident_bytes() > allowance_bytes:
                 raise MemoryError
-            signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
+            signal.setitimer(signal.ITIMER_REAL, _MEASURING_INTERVAL_S)
 
     is_working = True
-    signal.signal(signal.SIGVTALRM, measure)
+    signal.signal(signal.SIGALRM, measure)
+    signal.siginterrupt(signal.SIGALRM, False)
     with data_limit(2 * allowance_bytes):  # half of a buffer that doubles is untouched
         try:
-            signal.setitimer(signal.ITIMER_VIRTUAL, _MEASURING_INTERVAL_S)
+            signal.setitimer(signal.ITIMER_REAL, _MEASURING_INTERVAL_S)
             return work()
         finally:
             is_working = False
-            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+            signal.setitimer(signal.ITIMER_REAL, 0)
