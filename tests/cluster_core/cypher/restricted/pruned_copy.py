@@ -191,12 +191,29 @@ def _answer(result):
     return sorted(map(repr, _plain(result.rows)))
 
 
+_LISTED_NAMES = {
+    "CALL db.labels()": ("nodes", "MATCH (x) UNWIND labels(x) AS name RETURN DISTINCT name"),
+    "CALL db.relationshipTypes()": ("edges", "MATCH ()-[x]->() RETURN DISTINCT type(x)"),
+}
+
+
+async def _expected(transaction, policy, text, parameters):
+    """Pruning keeps the indexes, but a hidden name is not listed for its index alone."""
+    result = await transaction.run(text, parameters)
+    if text not in _LISTED_NAMES:
+        return _answer(result)
+    of, statement = _LISTED_NAMES[text]
+    in_use = (await transaction.run(statement)).rows
+    listed = (row for row in result.rows if row in in_use or allows(policy, "traverse", of, row))
+    return sorted(map(repr, listed))
+
+
 async def compare_listed(node, policy):
     transaction = node.begin_cypher(integer_ids=True, timeout_ms=600_000)
     try:
         parameters = await _prune(transaction, policy)
         for text in STATEMENTS:
-            expected = await transaction.run(text, parameters)
+            expected = await _expected(transaction, policy, text, parameters)
             client = client_of(policy)
             try:
                 found = _answer(
@@ -204,7 +221,7 @@ async def compare_listed(node, policy):
                 )
             except CypherError as error:
                 found = error
-            assert found == _answer(expected), f"answers differ: {text} under {policy}"
+            assert found == expected, f"answers differ: {text} under {policy}"
     finally:
         transaction.rollback()
 
