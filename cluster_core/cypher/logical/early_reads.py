@@ -17,7 +17,14 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.procedures import Procedure
 
-__all__ = ["EarlyReads", "any_subject_of", "subject_of", "subjects_in", "with_reads"]
+__all__ = [
+    "EarlyReads",
+    "any_subject_of",
+    "subject_of",
+    "subjects_in",
+    "while_unchanged",
+    "with_reads",
+]
 
 T = TypeVar("T")
 
@@ -74,6 +81,12 @@ def with_reads(
         names = (field.name for field in fields(copy))
         copy = replace(copy, **{name: changed(getattr(part, name)) for name in names})
     return cast("T", copy)
+
+
+def while_unchanged(read: Expression, before: Expression, early: Expression) -> Expression:
+    """Return ``early`` if ``read`` still has the value of ``before``, and otherwise ``read``."""
+    are_null = tree.Connective("AND", [tree.Unary("IS NULL", value) for value in (read, before)])
+    return tree.Case(None, [tree.Binary("=", read, before), are_null], [early, early], read)
 
 
 class EarlyReads:

@@ -70,6 +70,7 @@ from cluster_core.cypher.logical.early_reads import (
     EarlyReads,
     any_subject_of,
     subject_of,
+    while_unchanged,
     with_reads,
 )
 from cluster_core.cypher.logical.operators import Frozen
@@ -233,14 +234,17 @@ class _Rewriter:
 
     def _with_loop(self, window: list[Clause], size: int) -> list[Clause] | None:
         """Return None if no clause can tell that the calls are eager."""
-        loop, reads = window[:size], EarlyReads(self.info)
+        loop, reads, final = window[:size], EarlyReads(self.info), EarlyReads(self.info)
         batched = [
             with_reads(
-                clause, partial(self._moved, window[: index + 1], size, reads), any_subject_of
+                clause,
+                partial(self._moved, window[: index + 1], size, reads, final),
+                any_subject_of,
             )
             for index, clause in enumerate(window[size:], size)
         ]
         loop += [Projection(reads.values)] if reads.values else []
+        batched[:0] = [Projection(final.values)] if final.values else []
         if len(loop) == 1:
             return None
         for clause in (*loop, *batched):
@@ -307,23 +311,39 @@ class _Rewriter:
 
     def _is_final_after_loop(self, clauses: list[Clause], size: int, read: Expression) -> bool:
         """Return True if no clause after the loop binds or changes what ``read`` reads."""
-        slot, skipped = any_subject_of(read), clauses[size:]
-        if slot not in slots_read(clauses[-1]) or any(slot in slots_bound(it) for it in skipped):
-            return False
-        changes = self._of_clauses(skipped).add(_effects(skipped))
-        return not changes.is_seen_by(self.dependencies.of_values([read]))
+        return _is_bound_in_loop(clauses, size, read) and not self._change(clauses[size:], read)
+
+    def _change(self, clauses: Sequence[Clause], read: Expression) -> bool:
+        changes = self._of_clauses(clauses).add(_effects(clauses))
+        return changes.is_seen_by(self.dependencies.of_values([read]))
 
     def _moved(
-        self, clauses: list[Clause], size: int, reads: EarlyReads, read: Expression
+        self,
+        clauses: list[Clause],
+        size: int,
+        reads: EarlyReads,
+        final: EarlyReads,
+        read: Expression,
     ) -> Expression:
-        """A read that could fail would join the loop, unless a pattern has ended that already."""
+        """A read that could fail would join the loop, unless a pattern has ended that already.
+
+        So would one whose clause writes the same key, as in ``SET other.v = node.v``. That may be
+        the node of a later row, so the early value counts only while the ``final`` one, from after
+        all calls, is still stored.
+        """
         if not _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read])):
             return read
         if self._may_move(clauses, size, read):
             return reads.add(read)
-        if _has_pattern_after_unwind(clauses) and self._is_final_after_loop(clauses, size, read):
-            return reads.from_copy(read, cast("int", any_subject_of(read)))
-        return read
+        if not (_has_pattern_after_unwind(clauses) and _is_bound_in_loop(clauses, size, read)):
+            return read
+        slot, (*between, reader) = cast("int", any_subject_of(read)), clauses[size:]
+        if not self._change([*between, reader], read):
+            return reads.from_copy(read, slot)
+        updates = [clause for clause in between if not isinstance(clause, Create)]
+        if self._change(updates, read) or _may_write_to(reader, slot):
+            return read
+        return while_unchanged(read, final.from_copy(read, slot), reads.from_copy(read, slot))
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:
         """A call streams its rows, unless it could write beneath an open scan."""
@@ -376,6 +396,20 @@ def _has_pattern_after_unwind(clauses: Sequence[Clause]) -> bool:
     return any(map(_has_pattern, dropwhile(lambda it: not isinstance(it, Unwind), clauses)))
 
 
+def _is_bound_in_loop(clauses: list[Clause], size: int, read: Expression) -> bool:
+    slot = any_subject_of(read)
+    is_bound_later = any(slot in slots_bound(clause) for clause in clauses[size:])
+    return slot in slots_read(clauses[-1]) and not is_bound_later
+
+
+def _may_write_to(clause: Clause, slot: int) -> bool:
+    """Return True if a clause has a variable itself as an operand, not only what it reads of it."""
+    if isinstance(clause, CallProcedure):
+        return Slot(slot) in clause.arguments
+    blanked = with_reads(clause, lambda _: Constant(None), any_subject_of)
+    return not isinstance(clause, Create) and slot in slots_read(blanked)
+
+
 def _conflict(first: Footprint, second: Footprint) -> bool:
     return first.seems_seen_by(second) or second.seems_seen_by(first)
 
@@ -397,14 +431,15 @@ def _is_eager(clause: Clause) -> bool:
 
 
 def _adds_rows(clause: Clause) -> bool:
-    """Return True if Neo4j expects more rows after a clause: it unwinds, or scans without a key."""
+    """Return True if Neo4j expects more rows after a clause: it unwinds, or has no equality."""
     if not (isinstance(clause, Match) and _seeks_lone_node(clause)):
         return isinstance(clause, Unwind)
     return not any(
         isinstance(test, tree.Binary)
         and test.operator == "="
-        and any(subject_of(side) in clause.graph.declares for side in (test.left, test.right))
-        for test in clause.graph.conditions
+        and any(subject_of(part) in clause.graph.declares for part in test.walk())
+        for condition in clause.graph.conditions
+        for test in condition.walk()
     )
 
 

@@ -104,6 +104,34 @@ async def test_after_a_pattern_a_row_still_sees_its_own_dynamic_call(server, cla
     assert await column(server, f"{call} {pattern} {clauses}") == expected
 
 
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        (f"CREATE (p:P) SET p.v = n.v {AFTERWARDS} (p:P) RETURN p.v", [1, 2, 3]),
+        (f"CREATE (n)-[:R]->(:P {{v: n.v}}) {AFTERWARDS} (p:P) RETURN p.v", [1, 2, 3]),
+        (
+            "CALL apoc.do.when(n.new, 'CREATE (a)-[:R]->(b)', '', {a: n, b: t}) YIELD value "
+            f"{AFTERWARDS} (a)-->() RETURN a.k",
+            [0, 1],
+        ),
+        # The second row's node is t, so that row reads what the first has written.
+        (f"SET t.v = t.v + n.v {AFTERWARDS} (t:T {{k: 0}}) RETURN t.v", [9]),
+        ("SET n.new = false RETURN n.new", [False] * 3),
+        (f"SET n.v = n.v + 10 {AFTERWARDS} (t:T) RETURN t.v", [12, 23]),
+    ],
+)
+async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, clauses, expected):
+    pattern = "UNWIND [0] AS k MATCH (t:T {k: k})"
+    for call in (LITERAL, COMPUTED):
+        assert await column(server, f"{call} {pattern} {clauses}") == expected, call
+
+
+@pytest.mark.parametrize("test", ["t.v % 2 = like", "t.k = like OR t.k = 5"])
+async def test_any_equality_keeps_a_scan_before_a_creation_row_by_row(server, test):
+    scan = f"WITH i, n, [1 - i % 2, ''][0] AS like MATCH (t:T) WHERE {test}"
+    assert await column(server, f"{LITERAL} {scan} CREATE (:P) RETURN i") == [2, 3]
+
+
 async def test_the_eager_form_ends_before_its_filter(server):
     eager = LITERAL.replace("node(", "node.eager(")
     assert await column(server, f"{eager} WHERE n.new RETURN i") == [2]
