@@ -18,7 +18,6 @@ aggregation, and in a slice with an end: there, each of many rows would pay for 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from functools import partial, reduce
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -71,8 +70,7 @@ class ListParts:
         match self._resolved(value):
             case tree.Comprehension(source=source) as mapped if not _is_call(source, REGROUPING):
                 value = replace(mapped, result=None)  # the parts have the unmapped items
-        lists = reduce(partial(tree.Binary, "+"), parts.lists)
-        positions = PartPositions(value, lists, parts.are_unsorted)
+        positions = PartPositions(value, [*parts.lists], parts.are_unsorted)
         return None if is_volatile(positions) else positions
 
     def _of(self, value: Expression) -> _Parts | None:

@@ -75,6 +75,6 @@ class PartPositions(Expression):
 
     PARTS = ("items", "lists")
     items: Expression
-    lists: Expression
+    lists: list[Expression]
     are_unsorted: bool
     """The items of one part are tied. Otherwise the parts are."""

@@ -24,7 +24,7 @@ from cluster_core.cypher.runtime.expressions.closures import (
     reader_of,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
-from cluster_core.cypher.runtime.expressions.part_positions import PositionsInParts
+from cluster_core.cypher.runtime.expressions.part_positions import PartSource, PositionsInParts
 from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
 from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
 
@@ -58,8 +58,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
         case Frozen(value, is_deep):
             return evaluators.ElementCopies(evaluator_of(value, builder), is_deep)
         case PartPositions(items, lists, are_unsorted):
-            sources = evaluator_of(items, builder), evaluator_of(lists, builder)
-            return PositionsInParts(*sources, are_unsorted)
+            sources = [source for listed in lists for source in _part_sources(listed, builder)]
+            return PositionsInParts(evaluator_of(items, builder), sources, are_unsorted)
         case Prefilter(condition):
             return evaluators.Tolerant(evaluator_of(condition, builder))
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
@@ -86,6 +86,13 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
         ):
             builder.statement.reads_unnamed = True
     return _composed(expression, parts, builder)
+
+
+def _part_sources(parts: Expression, builder: PlanBuilder) -> list[PartSource]:
+    """A literal list is not built, since each row would measure all that it contains."""
+    if isinstance(parts, expressions.ListOf):
+        return [PartSource(evaluator_of(part, builder), is_single=True) for part in parts.items]
+    return [PartSource(evaluator_of(parts, builder), is_single=False)]
 
 
 def optional_evaluator(expression: Expression | None, builder: PlanBuilder) -> Evaluator | None:

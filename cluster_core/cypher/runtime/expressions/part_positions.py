@@ -2,62 +2,104 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from collections.abc import Hashable
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
+from operator import is_
+from typing import NamedTuple
 
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions.positions import POSITIONED_ITEMS_MAX
+from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
 from cluster_core.cypher.runtime.pipeline import batched
+from cluster_core.cypher.runtime.vectors import Objects, Vector
 from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
-__all__ = ["PositionsInParts"]
+__all__ = ["PartSource", "PositionsInParts"]
+
+
+class PartSource(NamedTuple):
+    """Gives one part, or a list of parts."""
+
+    evaluator: Evaluator
+    is_single: bool
 
 
 @dataclass(frozen=True, slots=True)
-class PositionsInParts(Evaluator):
+class PositionsInParts(BatchEvaluator):
     """Evaluates ``PartPositions``. It is null if the indexes of the items must serve instead."""
 
     items: Evaluator
-    parts: Evaluator
+    sources: list[PartSource]
     are_unsorted: bool
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         """Its operands are evaluated a second time, perhaps after writes, so no error counts."""
-        passing = run.passing_bytes
+        passing, rows, owners = run.passing_bytes, batch.rows(), _Owners()
         try:
-            operands = [await it.outcomes(run, rows) for it in (self.items, self.parts)]
-            return [await self._positions(run, *pair) for pair in zip(*operands, strict=True)]
+            try:
+                lists = (await self.items.vector(run, batch)).values()
+            except CypherError:
+                lists = await self.items.outcomes(run, rows)
+            pairs = zip(lists, await self._parts(run, rows), strict=True)
+            return Objects([await self._positions(run, *pair, owners) for pair in pairs])
         except TooLarge:
             run.passing_bytes = passing
-            return [None] * len(rows)
+            return Objects([None] * len(rows))
 
-    async def _positions(self, run: ExecutionContext, items: Datum, parts: Datum) -> Datum:
-        if type(items) is not list or type(parts) is not list or len(items) > POSITIONED_ITEMS_MAX:
+    async def _parts(self, run: ExecutionContext, rows: Rows) -> list[list[Datum] | None]:
+        found: list[list[Datum] | None] = [[] for _ in rows]
+        for evaluator, is_single in self.sources:
+            for index, value in enumerate(await evaluator.outcomes(run, rows)):
+                more = [value] if is_single and not isinstance(value, CypherError) else value
+                parts = found[index]
+                found[index] = None if parts is None or type(more) is not list else parts + more
+        return found
+
+    async def _positions(
+        self, run: ExecutionContext, items: Datum, parts: list[Datum] | None, owners: _Owners
+    ) -> Datum:
+        if type(items) is not list or parts is None or len(items) > POSITIONED_ITEMS_MAX:
             return None
-        owners: defaultdict[Hashable, deque[int]] = defaultdict(deque)
-        for number, part in enumerate(parts, 1):
-            for some in batched(part if type(part) is list else [part]):
-                for item in some:
-                    owners[equivalence_key(item)].append(number)
-                await self._charge(run, some)
+        numbers, taken = await owners.of(run, parts), Counter[Hashable]()
         positions: list[Datum] = []
         previous, rank = 0, 0
         for some in batched(items):
             for item in some:
-                left = owners.get(equivalence_key(item)) or deque([0])
-                owner = left.popleft() if len(left) > 1 else left[0]  # equal items take turns
+                found = numbers.get(key := equivalence_key(item), [0])
+                owner = found[min(taken[key], len(found) - 1)]  # equal items take turns
+                taken[key] += 1
                 rank += not (self.are_unsorted and owner and owner == previous)
                 positions.append([0 if self.are_unsorted else owner, rank])
                 previous = owner
-            await self._charge(run, some)
+            await _charge(run, some)
         run.handle(positions)
         return positions
 
-    @staticmethod
-    async def _charge(run: ExecutionContext, items: list[Datum]) -> None:
-        run.examine(items)
-        await run.spend(2 * len(items))
+
+class _Owners:
+    """The numbers of the parts that have each item. Consecutive rows usually share their parts."""
+
+    def __init__(self) -> None:
+        self._parts: list[Datum] = []
+        self._numbers: defaultdict[Hashable, list[int]] = defaultdict(list)
+
+    async def of(self, run: ExecutionContext, parts: list[Datum]) -> Mapping[Hashable, list[int]]:
+        await run.spend(len(parts))
+        if len(parts) != len(self._parts) or not all(map(is_, parts, self._parts)):
+            self._parts, self._numbers = parts, defaultdict(list)
+            for number, part in enumerate(parts, 1):
+                for some in batched(part if type(part) is list else [part]):
+                    for item in some:
+                        self._numbers[equivalence_key(item)].append(number)
+                    await _charge(run, some)
+        return self._numbers
+
+
+async def _charge(run: ExecutionContext, items: list[Datum]) -> None:
+    run.examine(items)
+    await run.spend(2 * len(items))

@@ -15,6 +15,7 @@ from cluster_core.cypher.logical import list_functions as lists
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.runtime.expressions import part_positions
 from cluster_core.cypher.runtime.expressions.part_positions import PositionsInParts
 from cluster_core.cypher.values import Kind
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -236,6 +237,14 @@ async def test_no_row_pays_for_the_parts_of_a_list_that_it_does_not_unwind(node,
     monkeypatch.delattr(PositionsInParts, "_positions")
     await run_on_new_chain(node, f"{IDS} WITH ids + ids AS both {rows} {LOOKUP} {MARK}", 12)
     assert await value_of(node, "MATCH (n:N) RETURN count(n.v)") == 12
+
+
+async def test_rows_that_filter_the_same_parts_examine_them_once(node, monkeypatch):
+    examined = []
+    monkeypatch.setattr(part_positions, "equivalence_key", lambda it: examined.append(it) or it)
+    rows = "UNWIND range(0, 11) AS at UNWIND [x IN both WHERE x = at] AS i"
+    await run_on_new_chain(node, f"{IDS} WITH ids + ids AS both {rows} {LOOKUP} {MARK}", 12)
+    assert 0 < len(examined) <= 2 * 24
 
 
 @pytest.mark.parametrize(
