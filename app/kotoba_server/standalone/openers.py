@@ -148,10 +148,14 @@ class FolderOpener:
                 child.detach()
 
     def _refuse_if_live(self) -> None:
-        """A free lock means a crash only if the file system shares its locks."""
-        from kotoba_server.standalone.store_checks import refuse_if_served
+        """A free lock means a crash only if the file system shares its locks.
 
-        if not clear_unless_live(path := self._folder.path):
+        A server that holds the folder's lock may be suspended, and must keep its liveness file.
+        """
+        from kotoba_server.standalone.store_checks import is_served, refuse_if_served
+
+        path = self._folder.path
+        if not is_served(path) and not clear_unless_live(path):
             refuse_if_served(path)
             raise CannotOpen(f"another server is running on {path}, and {UNSHARED_LOCKS}")
 

@@ -18,7 +18,7 @@ from cluster_core.common.versioning.data_format import (
 from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_server.standalone.folder import CannotOpen, SharedFolder, is_held
 
-__all__ = ["check_before_start", "refuse_if_served", "stored_settings"]
+__all__ = ["check_before_start", "is_served", "refuse_if_served", "stored_settings"]
 
 _HARMLESS: Final = {".DS_Store", ".gitignore", ".gitkeep", ".ipynb_checkpoints", "lost+found"}
 """Other programs put these into a folder that its user considers empty."""
@@ -34,7 +34,7 @@ def check_before_start(
     names = sorted(set(os.listdir(path)) - _HARMLESS)
     found = declared_format(path)
     is_store = found is None or found >= OLDEST_READ
-    is_served = is_store and not folder.state.is_dir() and _is_served(path)
+    is_in_use = is_store and not folder.state.is_dir() and is_served(path)
     # Tested last: an opener that is ahead of this one creates the state before anything else.
     is_new = not folder.state.is_dir()
     if is_new and names and not (is_store and has_data(path)):
@@ -42,7 +42,7 @@ def check_before_start(
             f"{path} is not empty, and holds no graph that this release can open: it has "
             f"{', '.join(names[:3])}. Name a new or empty folder"
         )
-    if is_new and is_served:
+    if is_new and is_in_use:
         refuse_if_served(path)
     try:
         with suppress(StorageDamaged):  # the server repairs or reports it
@@ -59,11 +59,11 @@ def check_before_start(
 
 
 def refuse_if_served(path: Path) -> None:
-    if _is_served(path):
+    if is_served(path):
         raise CannotOpen(f"a server is running on {path}; connect to its address, or stop it")
 
 
-def _is_served(path: Path) -> bool:
+def is_served(path: Path) -> bool:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         return is_held(descriptor)

@@ -6,9 +6,11 @@ import sys
 import pytest
 
 import kotobadb
+from cluster_core.common import liveness_file
 from cluster_core.storage.folder_lock import FolderLock
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
+from kotoba_server.standalone.folder import SharedFolder
 from tests.app.standalone.observed import contents
 from tests.formats.folder import unpack
 
@@ -61,6 +63,15 @@ def test_the_partition_count_cannot_change(tmp_path):
 def test_the_folder_of_a_running_server_is_refused(tmp_path):
     lock = FolderLock(unpack("format-11", tmp_path))
     assert "a server is running" in refusal(tmp_path, tmp_path)
+    lock.release()
+
+
+def test_a_refusal_leaves_the_server_of_a_once_opened_folder_its_liveness_file(tmp_path):
+    lock = FolderLock(unpack("format-12", tmp_path))
+    SharedFolder(tmp_path).state.mkdir()
+    with pytest.raises(kotobadb.OpenFailed, match="a server is running"):
+        kotobadb.open(tmp_path)
+    assert (tmp_path / liveness_file.NAME).exists()
     lock.release()
 
 
