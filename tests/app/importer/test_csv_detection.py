@@ -263,11 +263,30 @@ def test_a_row_that_begins_like_a_comment_is_kept_with_a_note(tmp_path, first):
 
 @pytest.mark.parametrize(
     "content",
-    ["% Arabica,Kyoto\nTim,Oslo\n", "# 1 Hits,Ada\nBest of,Bob\n", "#ai,none yet\n#ml,5\n#db,7\n"],
+    [
+        "% Arabica,Kyoto\nTim,Oslo\n",
+        "# 1 Hits,Ada\nBest of,Bob\n",
+        "#ai,none yet\n#ml,5\n#db,7\n",
+        "#REF!,Smith\n12,Jones\n",
+    ],
 )
 def test_a_value_that_begins_with_a_comment_mark_is_no_header(tmp_path, content):
     rows = read(tmp_path, content, node_header="x,y")
     assert [",".join(row.values()) for row in rows] == content.splitlines()
+
+
+@pytest.mark.parametrize("top", ["#name,age\n", "\n#name,age\n\n"])
+def test_a_commented_header_moves_no_chunk_of_an_import_that_stored_it(tmp_path, top):
+    files = {"a.csv": top + "".join(f"u{number},{number}\n" for number in range(7))}
+
+    def last_lines(**options):
+        ((source, _),) = planned(
+            tmp_path, files, [str(tmp_path / "a.csv")], node_header="x,y", **options
+        )
+        with closing(Reading(source)) as reading:
+            return [list(chunk[-1])[-1].line for chunk in reading.chunks(3, 1 << 20)]
+
+    assert last_lines() == last_lines(comment="none")
 
 
 def test_a_quoted_header_is_skipped_if_commented_and_otherwise_noted(tmp_path):

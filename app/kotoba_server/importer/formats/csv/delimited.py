@@ -93,9 +93,9 @@ class _Body:
         lines = self._lines
         for _ in range(self._layout.lines_before):
             lines.take()
-        if self._layout.has_units:
-            self._records.read()
-            yield Batch([], [lines.offset])
+        for _ in range(self._layout.skipped_count):
+            if (record := self._records.read()) is not None and record.text.strip("\r\n"):
+                yield Batch([], [lines.offset])
         while lines.number < last and (ahead := lines.ahead()):
             first, until = lines.number + 1, lines.number + len(ahead)
             if until <= last and self._records.is_settled and (columns := self._by_columns(ahead)):

@@ -142,7 +142,8 @@ def is_commented_header(record: Record, below: Sequence[Record], given: Sequence
     is_apart = re.match(r"#+ +(?![ \d])", record.text) is not None
     if is_apart and not any(one.text.startswith(f"{mark[0]} ") for one in below):
         return not names[0] or not any(map(_NUMBER_OR_DATE.fullmatch, names))
-    if not all(names) or any(map(_NUMBER_OR_DATE.fullmatch, names)):
+    is_error = names[0].endswith(("!", "?")) or names[0] == "N/A"  # as a spreadsheet's #REF!
+    if is_error or not all(names) or any(map(_NUMBER_OR_DATE.fullmatch, names)):
         return False
     columns = [
         [text for row in rows if (text := row[place].strip())] for place in range(len(names))

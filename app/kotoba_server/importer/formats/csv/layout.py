@@ -56,8 +56,9 @@ class Layout:
     """It ends with empty names if the rows end with a delimiter."""
     lines_before: int
     """The number of lines before the first row."""
-    has_units: bool
-    """If true, the first row gives the units of the columns."""
+    skipped_count: int
+    """The number of first records that are a commented header, or give the units of the columns.
+    They count in the size of a chunk, so an import that stored them can be resumed."""
     comment: str
     trims: bool
     rejoins: bool
@@ -97,9 +98,10 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     rows = _records("".join(head[before:]), dialect, before, len(header))
     _check_quotes(rows, notes)
     comment = _comment(source, [*head[skipped:before][:-1]], rows, len(header), notes)
+    count = 0
     if source.header is not None and options.skip_lines is None and options.comment is None:
         count = _commented_count(rows, header, comment, notes)
-        before, rows = rows[count - 1].line if count else before, rows[count:]
+        rows = rows[count:]
     has_units = options.skip_lines is None and bool(rows) and is_units_row(rows[0].fields, rows[1:])
     if has_units:
         notes.append(f"skipped the units in line {rows[0].line} (--skip-lines keeps them)")
@@ -107,7 +109,7 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
         dialect,
         _padded(header, rows),
         before,
-        has_units,
+        count + has_units,
         comment,
         trims,
         _rejoins(source, dialect, rows, len(header), notes),
