@@ -90,6 +90,16 @@ def test_a_mapping_that_reverses_a_table_reverses_a_graph_only_by_name(tmp_path,
     assert [edge.source for edge in edges] == [b.key if file else a.key, b.key]
 
 
+def test_a_mapping_for_a_table_leaves_a_graph_its_ends_and_its_identity(tmp_path):
+    files = graph_file({"source": "a", "target": "b", "x": "b"}) | {"e.csv": "x,y\nb,a\n"}
+    columns = {"x": ":START_ID", "y": ":END_ID"}
+    texts = [f"{column}={spec}" for column, spec in columns.items()]
+    found = planned(tmp_path, files, ["g.json"], ["R=g.json", "R=e.csv"], columns=texts)
+    a, b, *edges = (row for _, rows in found for row in rows)
+    assert [edge.source for edge in edges] == [a.key, b.key]
+    assert all(source.columns == columns for source, _ in found)
+
+
 def test_a_graph_without_known_ends_is_refused_with_its_keys(tmp_path):
     files = graph_file({"x": "a", "y": "b"})
     with pytest.raises(BadSource, match=r"\(x, y\); add --map KEY=:START_ID"):

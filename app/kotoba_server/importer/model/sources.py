@@ -93,6 +93,8 @@ class Source:
     columns: Mapping[str, str] = field(default_factory=dict)
     kept_wrappers: frozenset[str] = frozenset()
     """The JSON keys that are read as one column, instead of being unwrapped or giving labels."""
+    table_ends: frozenset[str] = frozenset()
+    """The ``columns`` that declare the ends of a table beside this graph. Its own ends prevail."""
     delimiter: str = ","
     detects_delimiter: bool = False
     """If true, ``delimiter`` is only what the file's name suggests."""

@@ -18,7 +18,6 @@ from typing import Final, NamedTuple
 
 from kotoba_server.importer.model.columns import BadColumn, name_in, parse_column
 from kotoba_server.importer.model.content import Graph
-from kotoba_server.importer.model.role_names import RESERVED_ENDS
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.mixed_files import with_mixed_files
 from kotoba_server.importer.planning.samples import field_names
@@ -47,27 +46,32 @@ def with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Sourc
     """Give each source its mappings. Raises BadSource for one that matches no column."""
     mappings = [_parsed(text, sources) for text in texts]
     mappings.sort(key=lambda mapping: mapping.file is not None)  # a file's own mapping wins
-    spared = {mapping: _spared_graphs(mapping, sources) for mapping in mappings}
-    mapped = []
-    for source in sources:
-        own = (one for one in mappings if one.applies_to(source) and source not in spared[one])
-        mapped.append(replace(source, columns={one.column: one.spec for one in own}))
-    return _with_kept_wrappers(mapped, mappings)
+    mapped = [
+        replace(source, columns={m.column: m.spec for m in mappings if m.applies_to(source)})
+        for source in sources
+    ]
+    return _with_kept_wrappers(_with_table_ends(mapped, mappings), mappings)
 
 
-def _spared_graphs(mapping: _Mapping, sources: Sequence[Source]) -> list[Source]:
-    """Return the graph files whose own ends stay, because the mapping is meant for a table.
+def _with_table_ends(sources: list[Source], mappings: Sequence[_Mapping]) -> list[Source]:
+    """Tell each graph file which mappings of ends are meant for a table.
 
     Otherwise ``--map source=:END_ID`` would also reverse each graph that is imported beside it.
     """
-    if mapping.file is not None or mapping.column not in chain(*RESERVED_ENDS):
-        return []
-    if parse_column(mapping.spec).role not in ("start", "end"):
-        return []
-    graphs = list(filter(_is_graph, sources))
-    tables = (source for source in sources if graphs and source not in graphs)
-    headers = (text for table in tables for text in field_names(table))
-    return graphs if any(map(mapping.matches, headers)) else []
+    ends = [one for one in mappings if parse_column(one.spec).role in ("start", "end")]
+    shared = [one for one in ends if one.file is None]
+    if not shared or not (graphs := list(filter(_is_graph, sources))):
+        return sources
+    tables = [source for source in sources if source not in graphs]
+    columns = frozenset(
+        one.column for one in shared if any(map(one.matches, chain(*map(field_names, tables))))
+    )
+
+    def of_graph(graph: Source) -> Source:
+        own = {one.column for one in ends if one.file is not None and one.applies_to(graph)}
+        return replace(graph, table_ends=columns - own)
+
+    return [of_graph(source) if source in graphs else source for source in sources]
 
 
 def _is_graph(source: Source) -> bool:

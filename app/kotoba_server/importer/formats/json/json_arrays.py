@@ -86,7 +86,9 @@ def _keyed_graph(source: Source, layout: Layout) -> dict[str, Keys]:
 
 def _node_link(source: Source, documents: Iterator[Document], skipped: list[str]) -> Graph:
     columns, kept = tuple(source.columns.items()), source.kept_wrappers
-    references = _references(source.path, source.stamp, source.options.encoding, columns, kept)
+    references = _references(
+        source.path, source.stamp, source.options.encoding, columns, kept, source.table_ends
+    )
     return node_link_graph(source, documents, references, skipped)
 
 
@@ -109,13 +111,16 @@ def _references(
     encoding: str | None,
     columns: tuple[tuple[str, str], ...],
     kept: frozenset[str],
+    table_ends: frozenset[str],
 ) -> References:
     layout = layout_of(path, stamp, encoding)
     assert layout is not None
     graph = layout.graph() or layout.keyed_graph()
     if "edges" not in graph:
         return References(None, OBJECT_KEY)
-    return find_references(lambda kind: _array_in(path, encoding, graph[kind]), dict(columns), kept)
+    return find_references(
+        lambda kind: _array_in(path, encoding, graph[kind]), dict(columns), kept, table_ends
+    )
 
 
 def _is_graphson(source: Source, graph: dict[str, Keys]) -> bool:

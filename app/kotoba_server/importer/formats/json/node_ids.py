@@ -23,7 +23,7 @@ from kotoba_server.importer.formats.json.elements import (
 )
 from kotoba_server.importer.model.content import Document
 from kotoba_server.importer.model.headers import declared_ids
-from kotoba_server.importer.model.role_names import Pair, is_id_like
+from kotoba_server.importer.model.role_names import RESERVED_ENDS, Pair, is_id_like
 from kotoba_server.importer.model.sources import Kind, References
 
 __all__ = ["find_references"]
@@ -42,11 +42,13 @@ def find_references(
     documents: Callable[[Kind], Iterator[Document]],
     columns: Mapping[str, str],
     kept: frozenset[str],
+    table_ends: frozenset[str] = frozenset(),
 ) -> References:
     """Find the keys of the ends, and the key of the nodes that they refer to.
 
-    ``columns`` are the mappings, and ``kept`` the wrappers that stay whole. Raises Unreadable if
-    several choices fit, and would connect different nodes.
+    ``columns`` are the mappings, ``table_ends`` those that yield to reserved ends, and ``kept`` the
+    wrappers that stay whole. Raises Unreadable if several choices fit, and would connect different
+    nodes.
     """
 
     def objects(kind: Kind, count_max: int | None) -> _Objects:
@@ -59,7 +61,10 @@ def find_references(
         fits = _fits(objects("nodes", None), names, None)
         return any(2 * len(fit) > len(names) for fit in fits.values())
 
-    ends = find_ends((fields for _, fields in objects("edges", FIRST_EDGES)), columns, are_nodes)
+    edges = [fields for _, fields in objects("edges", FIRST_EDGES)]
+    own = {key: spec for key, spec in columns.items() if key not in table_ends}
+    if (ends := find_ends(edges, own, are_nodes)) not in RESERVED_ENDS and table_ends:
+        ends = find_ends(edges, columns, are_nodes)
     return References(ends, _id_key(objects, ends, declared_ids(columns) | {OBJECT_KEY: True}))
 
 

@@ -65,6 +65,8 @@ class _Elements:
         self._first = first
         mapped = {key: parse_column(spec).role for key, spec in source.columns.items()}
         self._declared = {key for key, role in mapped.items() if role in ("start", "end")}
+        if self._ends in RESERVED_ENDS:
+            self._declared -= source.table_ends
 
     def batches(self, documents: Iterator[Document]) -> Iterator[Batch]:
         """Yield the rows. Raises Unreadable if none of the first edges names its ends."""
