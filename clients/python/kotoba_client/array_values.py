@@ -8,6 +8,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from decimal import Decimal
 from itertools import chain
@@ -17,7 +18,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from kotoba_client.extras import require
-from kotoba_client.remembered_types import notes_by_name, notes_on
+from kotoba_client.remembered_types import notes_by_name, notes_on, notes_on_row
 from kotoba_client.temporal import Native, Temporal
 
 __all__ = ["Frame", "is_float_array", "named_values", "to_python", "without_nan"]
@@ -76,7 +77,7 @@ def named_values(values: Any) -> Mapping[str, Any]:
     if type(values) is dict:
         return values
     if _is(values, "pandas", "Series"):
-        notes = notes_by_name(values)
+        notes = notes_on_row(values)
         return {
             name: notes[name].restore([value], [values.name])[0] if name in notes else value
             for name, value in zip(values.index, _column(values), strict=True)
@@ -191,9 +192,13 @@ def _collected(data: Any) -> Any:
 
 
 def _taken(column: Any, positions: Sequence[int]) -> Any:
-    if isinstance(column, list):
-        return [column[position] for position in positions]
-    return column.gather(positions) if _is(column, "polars", "Series") else column.take(positions)
+    if _is(column, "polars", "Series"):
+        return column.gather(positions)
+    if not isinstance(column, list):
+        with suppress(NotImplementedError):  # Arrow cannot, for views and run-end encodings
+            return column.take(positions)
+        column = _column(column)
+    return [column[position] for position in positions]
 
 
 def _is(value: object, module: str, *classes: str) -> bool:

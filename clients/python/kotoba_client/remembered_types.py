@@ -22,7 +22,7 @@ import msgspec
 
 from kotoba_client.temporal import Temporal
 
-__all__ = ["ColumnNote", "notes_by_name", "notes_on", "remember_types"]
+__all__ = ["ColumnNote", "notes_by_name", "notes_on", "notes_on_row", "remember_types"]
 
 ATTRIBUTE: Final = "kotoba_types"
 _DAY_NS: Final = 86_400 * 10**9
@@ -149,6 +149,20 @@ def notes_on(frame: Any) -> _Notes:
         if note is not None and _applies(note, column):
             found[str(name)] = note
     return found
+
+
+def notes_on_row(row: Any) -> _Notes:
+    """Return the notes that apply to a row of a DataFrame: not to a time in another zone."""
+
+    def applies(note: ColumnNote, value: Any) -> bool:
+        return note.kind != "datetime" or note.dtype.endswith(f" {getattr(value, 'tz', None)}]")
+
+    notes = notes_by_name(row)
+    return {
+        name: notes[name]
+        for name, value in row.items()
+        if name in notes and applies(notes[name], value)
+    }
 
 
 def _applies(note: ColumnNote, column: Any) -> bool:

@@ -119,6 +119,11 @@ def test_nan_is_missing_in_properties_and_frames_but_not_as_a_number() -> None:
     ]
 
 
+def test_rows_are_taken_from_columns_that_arrow_cannot_take_from() -> None:
+    table = pa.table({"s": pa.array(["a", None, "c"], pa.string_view())})
+    assert Frame(table).take([2, 1]).column("s") == ["c", None]
+
+
 def test_the_three_kinds_of_frame_give_the_same_rows() -> None:
     table = pa.table(
         {

@@ -168,6 +168,7 @@ class TestRoundTrips:
         def first(changed):
             return db.cypher("RETURN $rows[0]", {"rows": changed}).value()
 
+        assert db.cypher("RETURN $fixed", frame.iloc[0]).value().text.endswith("[Europe/Paris]")
         assert first(frame.assign(due=frame.due + pd.Timedelta(days=1)))["due"].text == "2024-03-01"
         row = first(frame.assign(due=frame.due + pd.Timedelta(hours=1)))
         assert (row["due"].kind, repr(row["new"])) == ("localdatetime", "1.0")
