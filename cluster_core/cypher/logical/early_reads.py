@@ -20,9 +20,9 @@ from cluster_core.cypher.procedures import Procedure
 __all__ = [
     "EarlyReads",
     "any_subject_of",
+    "same_value",
     "subject_of",
     "subjects_in",
-    "while_unchanged",
     "with_reads",
 ]
 
@@ -83,10 +83,10 @@ def with_reads(
     return cast("T", copy)
 
 
-def while_unchanged(read: Expression, before: Expression, early: Expression) -> Expression:
-    """Return ``early`` if ``read`` still has the value of ``before``, and otherwise ``read``."""
-    are_null = tree.Connective("AND", [tree.Unary("IS NULL", value) for value in (read, before)])
-    return tree.Case(None, [tree.Binary("=", read, before), are_null], [early, early], read)
+def same_value(first: Expression, second: Expression) -> Expression:
+    """Return a test of equality that also holds for two nulls."""
+    are_null = tree.Connective("AND", [tree.Unary("IS NULL", value) for value in (first, second)])
+    return tree.Connective("OR", [tree.Binary("=", first, second), are_null])
 
 
 class EarlyReads:

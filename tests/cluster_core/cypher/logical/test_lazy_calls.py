@@ -118,6 +118,14 @@ async def test_after_a_pattern_a_row_still_sees_its_own_dynamic_call(server, cla
         (f"SET t.v = t.v + n.v {AFTERWARDS} (t:T {{k: 0}}) RETURN t.v", [9]),
         ("SET n.new = false RETURN n.new", [False] * 3),
         (f"SET n.v = n.v + 10 {AFTERWARDS} (t:T) RETURN t.v", [12, 23]),
+        (f"CREATE (p:P) SET p.v = n.v, n.seen = true {AFTERWARDS} (p:P) RETURN p.v", [1, 2, 3]),
+        # No row undoes the last call on its own node.
+        (f"MATCH (m:T {{k: n.k}}) SET m.v = n.v + 10 {AFTERWARDS} (t:T) RETURN t.v", [12, 23]),
+        (
+            "CALL apoc.do.when(n.v = 1, 'DETACH DELETE a', '', {a: n}) YIELD value "
+            f"{AFTERWARDS} (t:T) RETURN t.v",
+            [2, 3],
+        ),
     ],
 )
 async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, clauses, expected):
