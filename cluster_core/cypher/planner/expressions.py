@@ -8,6 +8,7 @@ from functools import cache, partial
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import IdComparison, Nested
+from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
@@ -90,9 +91,11 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
 
 def _part_sources(parts: Expression, builder: PlanBuilder) -> list[PartSource]:
     """A literal list is not built, since each row would measure all that it contains."""
-    if isinstance(parts, expressions.ListOf):
-        return [PartSource(evaluator_of(part, builder), is_single=True) for part in parts.items]
-    return [PartSource(evaluator_of(parts, builder), is_single=False)]
+    is_literal = isinstance(parts, expressions.ListOf)
+    return [
+        PartSource(evaluator_of(value, builder), is_literal, sorted(slots_of(value)))
+        for value in (parts.parts() if is_literal else [parts])
+    ]
 
 
 def optional_evaluator(expression: Expression | None, builder: PlanBuilder) -> Evaluator | None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
+from itertools import groupby
 from operator import is_
 from typing import NamedTuple
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions.positions import POSITIONED_ITEMS_MAX
-from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
 from cluster_core.cypher.runtime.pipeline import batched
@@ -27,6 +28,16 @@ class PartSource(NamedTuple):
 
     evaluator: Evaluator
     is_single: bool
+    slots: list[int]
+    """Those that it reads."""
+
+    async def values(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        """Consecutive rows with the same inputs share one value."""
+        values: list[Datum] = []
+        for _, group in groupby(rows, lambda row: [id(row[slot]) for slot in self.slots]):
+            alike = list(group)
+            values += await _outcomes(self.evaluator, run, RowBatch(alike[:1])) * len(alike)
+        return values
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +52,7 @@ class PositionsInParts(BatchEvaluator):
         """Its operands are evaluated a second time, perhaps after writes, so no error counts."""
         passing, rows, owners = run.passing_bytes, batch.rows(), _Owners()
         try:
-            try:
-                lists = (await self.items.vector(run, batch)).values()
-            except CypherError:
-                lists = await self.items.outcomes(run, rows)
+            lists = await _outcomes(self.items, run, batch)
             pairs = zip(lists, await self._parts(run, rows), strict=True)
             return Objects([await self._positions(run, *pair, owners) for pair in pairs])
         except TooLarge:
@@ -53,9 +61,10 @@ class PositionsInParts(BatchEvaluator):
 
     async def _parts(self, run: ExecutionContext, rows: Rows) -> list[list[Datum] | None]:
         found: list[list[Datum] | None] = [[] for _ in rows]
-        for evaluator, is_single in self.sources:
-            for index, value in enumerate(await evaluator.outcomes(run, rows)):
-                more = [value] if is_single and not isinstance(value, CypherError) else value
+        for source in self.sources:
+            for index, value in enumerate(await source.values(run, rows)):
+                is_part = source.is_single and not isinstance(value, CypherError)
+                more = [value] if is_part else value
                 parts = found[index]
                 found[index] = None if parts is None or type(more) is not list else parts + more
         return found
@@ -98,6 +107,14 @@ class _Owners:
                         self._numbers[equivalence_key(item)].append(number)
                     await _charge(run, some)
         return self._numbers
+
+
+async def _outcomes(evaluator: Evaluator, run: ExecutionContext, batch: Batch) -> list[Datum]:
+    """Like ``Evaluator.outcomes``, but with array kernels unless a row fails."""
+    try:
+        return (await evaluator.vector(run, batch)).values()
+    except CypherError:
+        return await evaluator.outcomes(run, batch.rows())
 
 
 async def _charge(run: ExecutionContext, items: list[Datum]) -> None:

@@ -239,11 +239,12 @@ async def test_no_row_pays_for_the_parts_of_a_list_that_it_does_not_unwind(node,
     assert await value_of(node, "MATCH (n:N) RETURN count(n.v)") == 12
 
 
-async def test_rows_that_filter_the_same_parts_examine_them_once(node, monkeypatch):
+@pytest.mark.parametrize("both", ["ids + ids", "[x IN ids WHERE x >= 0] + ids"])
+async def test_rows_that_filter_the_same_parts_examine_them_once(node, both, monkeypatch):
     examined = []
     monkeypatch.setattr(part_positions, "equivalence_key", lambda it: examined.append(it) or it)
     rows = "UNWIND range(0, 11) AS at UNWIND [x IN both WHERE x = at] AS i"
-    await run_on_new_chain(node, f"{IDS} WITH ids + ids AS both {rows} {LOOKUP} {MARK}", 12)
+    await run_on_new_chain(node, f"{IDS} WITH {both} AS both {rows} {LOOKUP} {MARK}", 12)
     assert 0 < len(examined) <= 2 * 24
 
 
