@@ -74,12 +74,8 @@ from cluster_core.cypher.logical.early_reads import (
     with_reads,
 )
 from cluster_core.cypher.logical.operators import Frozen
-from cluster_core.cypher.logical.procedure_effects import (
-    computed_names,
-    effects_of,
-    is_lazy,
-    only_adds,
-)
+from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
+from cluster_core.cypher.logical.write_targets import write_targets
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
 from cluster_core.cypher.values import Kind
@@ -335,7 +331,7 @@ class _Rewriter:
         So would one whose clause writes the same key, as in ``SET other.v = node.v``. That may be
         the node of a later row, so the early value counts only while the ``final`` one, from after
         all calls, is still stored. A write to the row's own node must not undo the later calls, so
-        it starts from their result.
+        it starts from their result (``write_targets.py``).
         """
         if not _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read])):
             return read
@@ -343,26 +339,18 @@ class _Rewriter:
             return reads.add(read)
         if not (_has_pattern_after_unwind(clauses) and _is_bound_in_loop(clauses, size, read)):
             return read
-        slot, (*between, reader) = cast("int", any_subject_of(read)), clauses[size:]
-        if self._change([clause for clause in between if not _only_adds(clause)], read):
-            return read
-        if _only_adds(reader) or not self._change([reader], read):
-            return reads.from_copy(read, slot)
-        if not (tests := self._tests_for_other_targets(reader, read, slot)):
-            return read
-        tests.append(same_value(read, final.from_copy(read, slot)))
-        return tree.Case(None, [tree.Connective("AND", tests)], [reads.from_copy(read, slot)], read)
-
-    def _tests_for_other_targets(
-        self, clause: Clause, read: Expression, slot: int
-    ) -> list[Expression]:
-        """Return conditions under which a ``SET`` writes what ``read`` reads only on others."""
-        if not isinstance(clause, Update):
-            return []
-        targets = [it.subject for it in clause.changes if self._change([Update([it])], read)]
-        if Slot(slot) in targets or not all(isinstance(target, Slot) for target in targets):
-            return []
-        return [tree.Binary("<>", target, Slot(slot)) for target in targets]
+        slot, targets = cast("int", any_subject_of(read)), list[Expression]()
+        for clause in clauses[size:]:
+            found = write_targets(clause, read, lambda part: self._change([part], read))
+            if found is None or Slot(slot) in found or (found and isinstance(read, Frozen)):
+                return read
+            targets += found
+        early = reads.from_copy(read, slot)
+        if not (targets or _calls_in(clauses[-1])):
+            return early
+        tests: list[Expression] = [tree.Binary("=", target, Slot(slot)) for target in targets]
+        is_unchanged = same_value(read, final.from_copy(read, slot))
+        return tree.Case(None, [*tests, is_unchanged], [*[read] * len(tests), early], read)
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:
         """A call streams its rows, unless it could write beneath an open scan."""
@@ -419,12 +407,6 @@ def _is_bound_in_loop(clauses: list[Clause], size: int, read: Expression) -> boo
     slot = any_subject_of(read)
     is_bound_later = any(slot in slots_bound(clause) for clause in clauses[size:])
     return slot in slots_read(clauses[-1]) and not is_bound_later
-
-
-def _only_adds(clause: Clause) -> bool:
-    if isinstance(clause, Merge):
-        return not (clause.on_create or clause.on_match)
-    return only_adds(clause) if isinstance(clause, CallProcedure) else isinstance(clause, Create)
 
 
 def _conflict(first: Footprint, second: Footprint) -> bool:

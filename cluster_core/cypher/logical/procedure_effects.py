@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
@@ -10,7 +9,7 @@ from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.logical.dependencies import EVERYTHING, Aspect, Footprint
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf
 
-__all__ = ["computed_names", "effects_of", "is_declared_eager", "is_lazy", "only_adds"]
+__all__ = ["computed_names", "effects_of", "is_declared_eager", "is_lazy"]
 
 _EAGER: Final = frozenset(
     f"apoc.refactor.{name}" for name in ("from", "invert", "mergeNodes", "to")
@@ -24,7 +23,6 @@ _WITHOUT_ROW_EFFECTS: Final = (
     "kotoba.expiry.",
 )
 """Prefixes of the procedures that write a whole graph, the schema, or only locks."""
-_MAY_UPDATE: Final = re.compile(r"(?i)SET|REMOVE|DELETE|CALL|\\u")
 
 
 def is_declared_eager(call: CallProcedure) -> bool:
@@ -39,20 +37,6 @@ def is_lazy(call: CallProcedure) -> bool:
     if not procedure.writes or procedure.in_transactions or procedure.may_batch:
         return False
     return not (is_declared_eager(call) or procedure.name.startswith(_WITHOUT_ROW_EFFECTS))
-
-
-def only_adds(call: CallProcedure) -> bool:
-    """Return True for dynamic Cypher whose literal statements cannot change an existing element."""
-    match call.procedure.name, call.arguments:
-        case ("apoc.do.when", [_, *texts, _]) | (
-            "apoc.cypher.doIt" | "apoc.cypher.runWrite",
-            [*texts, _],
-        ):
-            return all(
-                isinstance(text, Constant) and not _MAY_UPDATE.search(str(text.value))
-                for text in texts
-            )
-    return False
 
 
 class _Access(NamedTuple):

@@ -17,7 +17,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, E
 from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import Objects, Vector
 from cluster_core.cypher.semantics.comparison import equivalence_key
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Element
 from cluster_core.errors import TooLarge
 
 __all__ = ["PartSource", "PositionsInParts"]
@@ -34,7 +34,7 @@ class PartSource(NamedTuple):
     async def values(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         """Consecutive rows with the same inputs share one value."""
         values: list[Datum] = []
-        for _, group in groupby(rows, lambda row: [id(row[slot]) for slot in self.slots]):
+        for _, group in groupby(rows, lambda row: [_identity(row[slot]) for slot in self.slots]):
             alike = list(group)
             values += await _outcomes(self.evaluator, run, RowBatch(alike[:1])) * len(alike)
         return values
@@ -107,6 +107,13 @@ class _Owners:
                         self._numbers[equivalence_key(item)].append(number)
                     await _charge(run, some)
         return self._numbers
+
+
+def _identity(value: Datum) -> object:
+    """A column gives each row an object of its own for an equal number, string or element."""
+    if isinstance(value, Element):
+        return type(value), value.id
+    return repr(value) if isinstance(value, int | float | str) else id(value)
 
 
 async def _outcomes(evaluator: Evaluator, run: ExecutionContext, batch: Batch) -> list[Datum]:

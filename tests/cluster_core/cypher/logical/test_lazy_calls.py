@@ -134,6 +134,51 @@ async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, cla
         assert await column(server, f"{call} {pattern} {clauses}") == expected, call
 
 
+@pytest.mark.parametrize(
+    "clause",
+    [
+        "FOREACH (x IN [1] | SET p.v = n.v)",
+        "FOREACH (x IN range(1, n.v) | SET p.v = x)",
+        "CALL (n, p) { SET p.v = n.v }",
+        "CALL (n, i) { MATCH (q:P {i: i}) SET q.v = n.v }",
+        "WITH *, {p: p} AS map SET (map.p).v = n.v",
+        "CALL apoc.create.setProperty(p, 'v', n.v) YIELD node AS q",
+        "CALL apoc.merge.node(['P'], {i: i}, {}, {v: n.v}) YIELD node AS q",
+        "CALL apoc.cypher.doIt('SET p.v' + ' = v', {p: p, v: n.v}) YIELD value AS q",
+        "CALL apoc.do.when(n.new, 'SET a.asset = 1, p.v = i', 'SET p.v = 3', {a: n, p: p, i: i}) "
+        "YIELD value AS q",
+        "CALL apoc.do.case([n.new, 'SET a:Fresh, p.v = i'], 'SET p.v = 3', {a: n, p: p, i: i}) "
+        "YIELD value AS q",
+    ],
+)
+async def test_after_a_pattern_a_row_copies_its_own_call_to_another_node(server, clause):
+    call = """UNWIND [1, 2, 3] AS i CALL apoc.cypher.doIt('MERGE (n:T {k: $i % 2})
+        ON CREATE SET n.new = true ON MATCH SET n.new = false SET n.v = $i RETURN n', {i: i})
+        YIELD value WITH i, value.n AS n"""
+    graph = "CREATE (:P {i: i}) WITH count(*) AS nodes"
+    statement = f"{graph} {call} UNWIND [i] AS j MATCH (p:P {{i: j}}) {clause}"
+    assert await column(server, f"{statement} {AFTERWARDS} (p:P) RETURN p.v") == [1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    "merge",
+    [
+        "{i: j}) ON CREATE SET p += properties(n)",
+        "{i: j}) ON CREATE SET p.v = n.v ON MATCH SET p.v = n.v",
+        "{i: j, w: n.v}) ON CREATE SET p.v = n.v",
+    ],
+)
+async def test_a_merge_after_an_unwind_copies_the_own_call_of_its_row(server, merge):
+    statement = f"{LITERAL} UNWIND [i] AS j MERGE (p:P {merge} {AFTERWARDS} (p:P)"
+    assert await column(server, f"{statement} RETURN coalesce(p.w, p.v)") == [1, 2, 3]
+
+
+async def test_after_a_pattern_a_row_sees_what_a_later_call_has_found_and_changed(server):
+    later = "CALL apoc.cypher.doIt('MATCH (a:T) SET a.new = false RETURN count(*)', {})"
+    statement = f"{LITERAL} UNWIND [0] AS k MATCH (t:T {{k: k}}) {later} YIELD value RETURN n.new"
+    assert await column(server, statement) == [False] * 3
+
+
 @pytest.mark.parametrize("test", ["t.v % 2 = like", "t.k = like OR t.k = 5"])
 async def test_any_equality_keeps_a_scan_before_a_creation_row_by_row(server, test):
     scan = f"WITH i, n, [1 - i % 2, ''][0] AS like MATCH (t:T) WHERE {test}"

@@ -239,12 +239,21 @@ async def test_no_row_pays_for_the_parts_of_a_list_that_it_does_not_unwind(node,
     assert await value_of(node, "MATCH (n:N) RETURN count(n.v)") == 12
 
 
-@pytest.mark.parametrize("both", ["ids + ids", "[x IN ids WHERE x >= 0] + ids"])
+@pytest.mark.parametrize(
+    "both",
+    [
+        "ids + ids",
+        "[x IN ids WHERE x >= 0] + ids",
+        "[x IN ids WHERE x <= top] + ids",
+        "[x IN ids WHERE x > some.i - 12] + ids",
+    ],
+)
 async def test_rows_that_filter_the_same_parts_examine_them_once(node, both, monkeypatch):
     examined = []
     monkeypatch.setattr(part_positions, "equivalence_key", lambda it: examined.append(it) or it)
     rows = "UNWIND range(0, 11) AS at UNWIND [x IN both WHERE x = at] AS i"
-    await run_on_new_chain(node, f"{IDS} WITH {both} AS both {rows} {LOOKUP} {MARK}", 12)
+    bounds = "max(p.i + 0.5) AS top, head(collect(p)) AS some"
+    await run_on_new_chain(node, f"{IDS}, {bounds} WITH {both} AS both {rows} {LOOKUP} {MARK}", 12)
     assert 0 < len(examined) <= 2 * 24
 
 
