@@ -433,13 +433,18 @@ def _adds_rows(clause: Clause) -> bool:
     """Return True if Neo4j expects more rows after a clause: it unwinds, or has no equality."""
     if not (isinstance(clause, Match) and _seeks_lone_node(clause)):
         return isinstance(clause, Unwind)
-    return not any(
-        isinstance(test, tree.Binary)
-        and test.operator == "="
-        and any(subject_of(part) in clause.graph.declares for part in test.walk())
-        for condition in clause.graph.conditions
-        for test in condition.walk()
-    )
+    return not any(_is_equality(test, clause.graph.declares) for test in clause.graph.conditions)
+
+
+def _is_equality(test: Expression, slots: set[int]) -> bool:
+    """Neo4j expects few rows to pass an equality, unless it tests the result of a function."""
+    match test:
+        case tree.Connective("OR"):
+            return all(_is_equality(part, slots) for part in test.parts())
+        case tree.Binary("=", left, right):
+            sides = [side for side in (left, right) if not isinstance(side, tree.Call)]
+            return any(subject_of(part) in slots for side in sides for part in side.walk())
+    return False
 
 
 def _adds_no_rows(clause: Clause) -> bool:

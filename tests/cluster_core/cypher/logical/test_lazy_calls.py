@@ -180,9 +180,15 @@ async def test_after_a_pattern_a_row_sees_what_a_later_call_has_found_and_change
 
 
 @pytest.mark.parametrize("test", ["t.v % 2 = like", "t.k = like OR t.k = 5"])
-async def test_any_equality_keeps_a_scan_before_a_creation_row_by_row(server, test):
+async def test_an_equality_keeps_a_scan_before_a_creation_row_by_row(server, test):
     scan = f"WITH i, n, [1 - i % 2, ''][0] AS like MATCH (t:T) WHERE {test}"
     assert await column(server, f"{LITERAL} {scan} CREATE (:P) RETURN i") == [2, 3]
+
+
+@pytest.mark.parametrize("test", ["toInteger(t.k) = like", "NOT t.k = 1 - like"])
+async def test_a_scan_by_a_function_or_a_negation_finds_the_nodes_of_later_rows(server, test):
+    scan = f"WITH i, n, [1 - i % 2, ''][0] AS like MATCH (t:T) WHERE {test}"
+    assert await column(server, f"{LITERAL} {scan} CREATE (:P) RETURN i") == [1, 2, 3]
 
 
 async def test_the_eager_form_ends_before_its_filter(server):
