@@ -184,7 +184,7 @@ def brief_locks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def interruptible() -> Iterator[None]:
-    """Let child processes receive Ctrl-C. Those of a background job (``make test &``) ignore it."""
+    """Let a test and its children receive Ctrl-C. A background job (``make test &``) ignores it."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)

@@ -76,6 +76,7 @@ async def test_a_failure_names_its_table_and_row_also_inside_an_event_loop(new):
     assert new.load_graph({"Person": PEOPLE}).updated == 6
 
 
+@pytest.mark.usefixtures("interruptible")
 @pytest.mark.parametrize("error", [KeyboardInterrupt, ZeroDivisionError])
 def test_an_interrupted_bulk_load_leaves_the_database_open_and_empty(new, error):
     def interrupt(done, _):
