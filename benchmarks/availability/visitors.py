@@ -5,6 +5,7 @@ A server must free whatever it kept for a connection, also if the client leaves 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -33,6 +34,8 @@ def _abandon(bench: Bench, text: str) -> None:
     with neo4j.GraphDatabase.driver(f"bolt://{target.bolt_address}", auth=target.login) as driver:
         session = driver.session(database=target.database_name, fetch_size=10)
         session.begin_transaction(timeout=TIMEOUT_MS / 1000).run(text).peek()
+    with suppress(neo4j.exceptions.DriverError):  # the driver has closed its connection
+        session.close()
 
 
 def _subscribe(bench: Bench, path: str) -> None:

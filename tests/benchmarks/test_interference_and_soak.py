@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -90,6 +91,7 @@ def test_probes_run_in_every_mode_and_churn_keeps_the_size_of_the_graph(tmp_path
     assert all(windows[-1].sizes[part] > 0 for part in ("memtables", "search indexes", "memory"))
     assert any(min(window.cpu.values()) > 0 for window in windows)
     assert tickets == [[sizes(scale)["Customer"], True]]
+    gc.collect()  # an unclosed session must fail this test, not a later one
 
 
 @pytest.mark.slow
