@@ -341,7 +341,9 @@ class _Rewriter:
             return read
         slot, targets = cast("int", any_subject_of(read)), list[Expression]()
         for clause in clauses[size:]:
-            found = write_targets(clause, read, lambda part: self._change([part], read))
+            found = write_targets(
+                clause, read, self.info.kinds, lambda it: self._change([it], read)
+            )
             if found is None or Slot(slot) in found or (found and isinstance(read, Frozen)):
                 return read
             targets += found

@@ -90,6 +90,23 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
         ("RETURN n['v'] + n {.*}.v", [2, 4, 6]),
         (f"WITH value.n AS m SET m.v = 7 {AFTERWARDS} (t:T) RETURN t.v", [7, 7]),
         (f"DETACH DELETE value.n {AFTERWARDS} (t:T) RETURN count(t)", [0]),
+        ("CALL apoc.create.setProperty(value.n, 'v', 9) YIELD node RETURN n.v", [9] * 3),
+        (
+            "CALL apoc.do.when(true, 'CREATE (:P {v: v})', null, {a: n, v: n.v}) YIELD value AS x "
+            f"{AFTERWARDS} (p:P) RETURN p.v",
+            [1, 2, 3],
+        ),
+        ("CALL apoc.create.setProperty(t, 'v', 9) YIELD node RETURN n.v", [1, 3, 9]),
+        ("CALL apoc.create.addLabels(value.n, ['X']) YIELD node RETURN n:X", [True] * 3),
+        *(
+            (f"WITH *, [n] AS list CALL {call} {AFTERWARDS} (t:T) RETURN t.v", [12, 23])
+            for call in (
+                "apoc.create.setProperty(value.n, 'v', n.v + 10) YIELD node",
+                "apoc.create.setProperty(list, 'v', n.v + 10) YIELD node",
+                "apoc.cypher.doIt('SET a.v = v RETURN 1', {a: value.n, v: n.v + 10}) "
+                "YIELD value AS x",
+            )
+        ),
         ("RETURN properties(n).v + size(labels(n))", [2, 3, 4]),
         ("WITH * WHERE n.new RETURN i", [1, 2]),
         ("RETURN CASE WHEN i < 0 THEN number.v ELSE n.v END", [1, 2, 3]),
