@@ -186,6 +186,9 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
                 await switch("node1", current, cluster.stop)
                 assert await scraped_versions(http, cluster.urls) == {release, VERSION}
                 await until(both_releases_report_the_mix, "the issue versions_differ")
+                warning = f"runs {release}, and a mix with that release is not supported"
+                is_logged = warning in cluster.nodes["node1"].log.read_text()
+                assert is_logged == (release != PREVIOUS_REPORTS)
                 await switch("node2", current, cluster.kill)
                 await switch("node1", previous, cluster.kill)
                 await switch("node3", current, cluster.stop)
