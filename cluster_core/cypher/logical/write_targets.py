@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from functools import lru_cache
+from collections.abc import Callable
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.logical.analysis import (
     expressions_of,
     is_volatile,
@@ -17,12 +15,10 @@ from cluster_core.cypher.logical.analysis import (
     slots_bound,
 )
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
-from cluster_core.cypher.parser import clauses as syntax
-from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Property, Slot
-from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.parser.walking import walk_syntax
+from cluster_core.cypher.logical.procedure_effects import dynamic_updates, updates_first_argument
+from cluster_core.cypher.parser.clauses import Change
+from cluster_core.cypher.parser.expressions import Constant, Expression, Property, Slot
 from cluster_core.cypher.values import Kind
-from cluster_core.errors import TooLarge
 
 __all__ = ["write_targets"]
 
@@ -39,48 +35,60 @@ def write_targets(
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
-    created = {slot for part in parts if isinstance(part, Create) for slot in slots_bound(part)}
+    new = [Slot(slot) for part in parts if isinstance(part, Create) for slot in slots_bound(part)]
     found: list[Expression] = []
     for part in parts:
-        write = Update(part.on_create + part.on_match) if isinstance(part, Merge) else part
-        if not (isinstance(write, Update | CallProcedure) and changes_read(write)):
-            continue
-        values = write.arguments if isinstance(write, CallProcedure) else expressions_of(write)
-        is_beside = any(read is it for value in values for it in value.walk())
-        if isinstance(write, Update):
-            changes = _on_existing(part) if isinstance(part, Merge) else write.changes
-            targets = [it.subject for it in changes if changes_read(Update([it]))]
-        elif _spares(write, read):
-            continue
-        elif _updates_first_argument(write, kinds):
-            targets = write.arguments[:1]
-        elif is_beside and (operands := _operands(write, read, kinds)) is not None:
-            targets = operands
+        if isinstance(part, CallProcedure) and changes_read(part):
+            targets = _targets_of_call(part, read, kinds)
         else:
+            targets = [it.subject for it in _changes(part) if changes_read(Update([it]))]
+        if targets is None:
             return None
-        for target in targets:
-            if isinstance(target, Slot) and target.index in created:
-                continue
-            # Elsewhere, an expression might fail for a row for which the write does not run.
-            is_known = is_beside or (isinstance(target, Slot) and target.index not in inner)
-            if not is_known or is_volatile(target) or read in target.walk():
-                return None
-            found.append(target)
+        existing = [target for target in targets if target not in new]
+        if not all(_is_known_at(read, target, part, inner) for target in existing):
+            return None
+        found += existing
     return found
 
 
-def _on_existing(merge: Merge) -> list[syntax.Change]:
-    """Return the actions that may reach an element which existed before."""
-    new = [Slot(slot) for slot in merge.graph.declares]
-    return [it for it in merge.on_create if it.subject not in new] + merge.on_match
+def _changes(clause: Clause) -> list[Change]:
+    """Return the updates that may reach an element which existed before."""
+    if isinstance(clause, Merge):
+        new = [Slot(slot) for slot in clause.graph.declares]
+        return [it for it in clause.on_create if it.subject not in new] + clause.on_match
+    return clause.changes if isinstance(clause, Update) else []
 
 
-def _updates_first_argument(call: CallProcedure, kinds: list[Kind]) -> bool:
-    """Return True if that is all that it updates, and is an element rather than a list or an id."""
+def _targets_of_call(
+    call: CallProcedure, read: Expression, kinds: list[Kind]
+) -> list[Expression] | None:
+    keys = dynamic_updates(call)
+    if not keys or (isinstance(read, Property) and keys.isdisjoint({None, read.key})):
+        return []
     match call.arguments:
-        case [Slot(slot), *_] if kinds[slot] in Kind.ELEMENT:
-            return call.procedure.name.startswith(("apoc.create.set", "apoc.create.addLabels"))
-    return False
+        case [Slot(slot) as first, *_] if updates_first_argument(call):
+            if kinds[slot] in Kind.ELEMENT:  # and not a list or an id
+                return [first]
+    return _operands(call, read, kinds) if _evaluates(call, read) else None
+
+
+def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set[int]) -> bool:
+    """Return True if the target of a write can be evaluated in the place of ``read``.
+
+    Outside the write, only a variable from before the clause can, whose own are ``inner``. Another
+    expression might fail for a row for which the write does not run.
+    """
+    if is_volatile(target) or read in target.walk():
+        return False
+    return _evaluates(write, read) or (isinstance(target, Slot) and target.index not in inner)
+
+
+def _evaluates(write: Clause, read: Expression) -> bool:
+    """Return True if ``read`` is in the arguments of a call, or in the items of an update."""
+    if isinstance(write, Merge):
+        write = Update(write.on_create + write.on_match)
+    values = write.arguments if isinstance(write, CallProcedure) else expressions_of(write)
+    return any(read is it for value in values for it in value.walk())
 
 
 def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[Expression] | None:
@@ -101,45 +109,3 @@ def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[
     if any(nested_in(arguments)) or any(kinds[slot] & _CONTAINERS for slot in slots):
         return None
     return [Slot(slot) for slot in slots if kinds[slot] & Kind.ELEMENT]
-
-
-def _spares(call: CallProcedure, read: Expression) -> bool:
-    """Return True for dynamic Cypher whose literal statements cannot change ``read``."""
-    match call.procedure.name, call.arguments:
-        case "apoc.do.case", [ListOf(cases), otherwise, _]:
-            texts = [*cases[1::2], otherwise]
-        case "apoc.do.when", [_, *texts, _]:
-            pass
-        case "apoc.cypher.doIt" | "apoc.cypher.runWrite", [*texts, _]:
-            pass
-        case _:
-            return False
-    keys: set[str | None] = set()
-    for text in texts:
-        keys |= _keys_set(str(text.value or "")) if isinstance(text, Constant) else {None}
-    return keys.isdisjoint({None, read.key}) if isinstance(read, Property) else not keys
-
-
-@lru_cache(maxsize=8)
-def _keys_set(text: str) -> frozenset[str | None]:
-    """Return the keys that a statement updates. None stands for any key, and "" for a label."""
-    try:
-        return frozenset(_updates(parse(text))) if text.strip() else frozenset()
-    except (CypherError, TooLarge):
-        return frozenset({None})
-
-
-def _updates(statement: syntax.Statement) -> Iterator[str | None]:
-    for part in walk_syntax(statement):
-        match part:
-            case syntax.SetProperty(key=Constant(str(key))):
-                yield key
-            case syntax.SetLabels():
-                yield ""
-            case (
-                syntax.SetProperty()
-                | syntax.SetProperties()
-                | syntax.Delete()
-                | syntax.CallProcedure()
-            ):
-                yield None

@@ -20,6 +20,7 @@ from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import CACHE
 from tests.oracle.regressions import (
     contexts,
+    copied_values,
     exports,
     interleavings,
     operations,
@@ -50,6 +51,7 @@ def main(arguments: list[str] | None = None) -> int:
         *drawn("oracle", oracle_cases, None),
         *drawn("overwrites", overwrites.cases, options.overwrites),
         *drawn("merges", repeated_keys.cases, options.merges),
+        *drawn("copies", copied_values.cases, options.copies),
         *drawn("compiled", small_reads.cases, options.compiled),
     ]
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
@@ -95,6 +97,7 @@ def _parser() -> argparse.ArgumentParser:
     option("--count", type=int, default=400, help="distinct texts from the oracle's corpora")
     option("--overwrites", type=int, default=800, help="statements with several write clauses")
     option("--merges", type=int, default=100, help="statements that merge repeated keys")
+    option("--copies", type=int, default=60, help="loaders that copy a value of each row's call")
     option("--compiled", type=int, default=40, help="small reads, repeated until they are compiled")
     option("--schedules", type=int, default=150, help="schedules of two or three clients")
     option("--workloads", type=int, default=108, help="statements and batches, half of them large")

@@ -15,6 +15,7 @@ from tests.oracle.database import Outcome
 from tests.oracle.known import subject_of
 from tests.oracle.regressions import (
     contexts,
+    copied_values,
     cost_rules,
     interleavings,
     overwrites,
@@ -229,7 +230,14 @@ def test_serial_traces_keep_the_numbers_of_the_steps():
 
 
 @pytest.mark.parametrize(
-    "corpus", [overwrites.cases, repeated_keys.cases, interleavings.schedules, workloads]
+    "corpus",
+    [
+        overwrites.cases,
+        repeated_keys.cases,
+        copied_values.cases,
+        interleavings.schedules,
+        workloads,
+    ],
 )
 def test_a_seed_determines_a_corpus(corpus):
     first, again, other = ([*islice(corpus(random.Random(seed)), 30)] for seed in (1, 1, 2))

@@ -1,0 +1,69 @@
+"""Corpus: a loader that repeats keys, and copies a value of each row's call to the nodes it links.
+
+The pattern after its ``UNWIND`` may find what the calls create, so all calls run before it. Each
+row must still copy the value of its own call, although the copy writes the same key. The links lead
+to other nodes than the calls do: for an update of a row's own node, ``neo4j-differences.md`` has
+another rule.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from typing import Final
+
+from tests.oracle.cases import Case, Graph, single
+from tests.oracle.templates import chosen, lines
+
+__all__ = ["cases"]
+
+_ROWS: Final = 6
+_DATA: Final = (f"UNWIND range(0, {_ROWS - 1}) AS at CREATE (:Page {{id: 100 + at, v: -1, w: 0}})",)
+_GRAPHS: Final = (
+    Graph(_DATA),
+    Graph(_DATA, ("CREATE CONSTRAINT page_id FOR (n:Page) REQUIRE n.id IS UNIQUE",)),
+)
+_CALLS: Final = lines("""
+    CALL apoc.merge.node(['Page'], {id: row.id}, {v: row.at}, {v: row.at}) YIELD node AS n
+    CALL apoc.cypher.«doIt¦runWrite»('MERGE (p:Page {id: $row.id}) SET p.v = $row.at RETURN p',
+    … {row: row}) YIELD value WITH row, value.p AS n
+""")
+_LINKS: Final = "UNWIND row.links AS key MATCH (p:Page {id: key})"
+_COPIES: Final = {
+    "an update": lines("""
+        SET p.v = @«¦, p.w = 1¦, n.seen = true»
+        SET p += «{v: @}¦n {.v}»
+        WITH *, {p: p} AS map SET (map.p).v = @
+    """),
+    "a nested update": lines("""
+        FOREACH (x IN «[1] | SET p.v = @¦range(0, @) | SET p.v = x»)
+        CALL (n, p) { SET p.v = @ }
+        CALL (n, key) { MATCH (q:Page {id: key}) SET q.v = @ }
+    """),
+    "a new element": lines("""
+        CREATE (q:Log {key: key}) SET q.v = @
+        MERGE (q:Log {key: key}) ON CREATE SET q.v = @«¦ ON MATCH SET q.v = @»
+    """),
+    "a procedure": lines("""
+        CALL apoc.create.«setProperty(p, 'v', @)¦setProperties(p, ['v'], [@])» YIELD node ¤
+        CALL apoc.create.removeProperties(p, ['v']) YIELD node SET p.w = @
+        CALL apoc.atomic.«add¦subtract»(p, 'v', @) YIELD newValue ¤
+        CALL apoc.merge.node(['Page'], {id: key}, {}, {v: @}) YIELD node ¤
+    """),
+    "dynamic Cypher": lines("""
+        CALL apoc.cypher.doIt('SET p.«v¦w» = v RETURN 1', {p: p, v: @}) YIELD value AS done ¤
+        CALL apoc.do.when(@ > 2, 'SET a.seen = true, p.w = 1', 'SET p.w = 2', {a: n, p: p})
+        … YIELD value AS done ¤
+    """),
+}
+"""``@`` stands for a read of the called node."""
+
+
+def cases(chance: random.Random) -> Iterator[Case]:
+    while True:
+        kind = chance.choice([*_COPIES])
+        copy = chance.choice(_COPIES[kind]).replace("¤", "RETURN count(*) AS count")
+        text = f"UNWIND $rows AS row {chance.choice(_CALLS)} {_LINKS} {copy}"
+        text = chosen(chance, text.replace("@", "«n.v¦n.v¦n['v']¦coalesce(n.v, 0)»"))
+        rows = [{"at": at, "id": chance.randrange(3), "links": [100 + at]} for at in range(_ROWS)]
+        yield single(text, {"rows": rows}, graph=chance.choice(_GRAPHS), topic=f"a copy by {kind}")
