@@ -15,6 +15,8 @@ __all__ = ["WriteHistory"]
 
 _Place: TypeAlias = tuple[list[int], int]
 """The indexes of a write's row, and then its number in the order of arrival."""
+_Write: TypeAlias = tuple[list[int], Mapping[str, bool], bool]
+"""The arguments of :meth:`WriteHistory.add`."""
 _PLACE: Final = itemgetter(0)
 
 
@@ -27,29 +29,43 @@ class WriteHistory:
     1
     """
 
-    __slots__ = ("_length", "_replacements", "_updates")
+    __slots__ = ("_length", "_removes", "_replacements", "_unsorted", "_updates")
 
     def __init__(self, names: Iterable[str]) -> None:
-        self._replacements: list[tuple[_Place, frozenset[str]]] = [(([], 0), frozenset(names))]
+        self._unsorted: list[_Write] = [([], dict.fromkeys(names, True), True)]
+        """The start and the later writes. Most statements remove nothing, and never sort them."""
+        self._removes = False
+        self._replacements: list[tuple[_Place, frozenset[str]]] = []
         """The names at the start, and after each write that removes all others."""
         self._updates: dict[str, list[tuple[_Place, bool]]] = {}
-        self._length = 1
+        self._length = 0
 
     def add(
         self, indexes: list[int], written: Mapping[str, bool], *, replaces: bool = False
     ) -> None:
-        place = indexes, self._length
-        self._length += 1
-        if replaces:
-            insort(self._replacements, (place, frozenset(filter(written.get, written))), key=_PLACE)
-        else:
-            for name, is_present in written.items():
-                insort(self._updates.setdefault(name, []), (place, is_present), key=_PLACE)
+        self._unsorted.append((indexes, written, replaces))
+        self._removes |= replaces or not all(written.values())
+
+    def _sort(self) -> None:
+        for indexes, written, replaces in self._unsorted:
+            place = indexes, self._length
+            self._length += 1
+            if replaces:
+                insort(
+                    self._replacements, (place, frozenset(filter(written.get, written))), key=_PLACE
+                )
+            else:
+                for name, is_present in written.items():
+                    insort(self._updates.setdefault(name, []), (place, is_present), key=_PLACE)
+        self._unsorted.clear()
 
     def added_removals(
         self, indexes: list[int], written: Mapping[str, bool], *, replaces: bool = False
     ) -> int:
         """Return the number of removals that the history would gain by this write."""
+        if not (self._removes or replaces) and all(written.values()):
+            return 0
+        self._sort()
         place, gained = (indexes, self._length), 0
         at = bisect(self._replacements, place, key=_PLACE)
         replacements = self._replacements[at - 1 : at + 1]

@@ -53,7 +53,7 @@ class WriteOrder(NamedTuple):
         """Stamp and return the labels that no later row has set or removed."""
         stamps, own = self._stamps(run, node), self._indexes(row)
         history = self._history(run, node, "labels", node.current_labels())
-        latest, indexes = [], [*own.values()]
+        latest, indexes = [], row[self.slot][1::2]
         for name in names:
             if _stamp(stamps, (name,), own):
                 latest.append(name)
@@ -101,7 +101,7 @@ class WriteOrder(NamedTuple):
         """
         before, given, written = maps
         history = self._history(run, element, "keys", before)
-        indexes, presence = [*self._indexes(row).values()], _presence(given)
+        indexes, presence = row[self.slot][1::2], _presence(given)
         if written is not given:
             removals = history.added_removals(indexes, presence, replaces=replaces)
             counted = _count_of(before, _presence(written), replaces=replaces)
