@@ -17,7 +17,15 @@ from cluster_core.cypher.logical.analysis import (
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
 from cluster_core.cypher.logical.procedure_effects import dynamic_updates, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
-from cluster_core.cypher.parser.expressions import Constant, Expression, Property, Slot
+from cluster_core.cypher.parser.expressions import (
+    Call,
+    Constant,
+    Expression,
+    HasLabels,
+    Property,
+    Slot,
+    Subscript,
+)
 from cluster_core.cypher.values import Kind
 
 __all__ = ["write_targets"]
@@ -62,14 +70,23 @@ def _changes(clause: Clause) -> list[Change]:
 def _targets_of_call(
     call: CallProcedure, read: Expression, kinds: list[Kind]
 ) -> list[Expression] | None:
-    keys = dynamic_updates(call)
-    if not keys or (isinstance(read, Property) and keys.isdisjoint({None, read.key})):
+    if not _may_change(dynamic_updates(call), read):
         return []
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
             if kinds[slot] in Kind.ELEMENT:  # and not a list or an id
                 return [first]
     return _operands(call, read, kinds) if _evaluates(call, read) else None
+
+
+def _may_change(keys: frozenset[str | None], read: Expression) -> bool:
+    """Return True if an update of ``keys``, as ``dynamic_updates`` gives them, may be read."""
+    match read:
+        case Property(_, key) | Subscript(_, Constant(str(key))):
+            return not keys.isdisjoint({None, key})
+        case HasLabels() | Call("labels"):
+            return not keys.isdisjoint({None, ""})
+    return bool(keys)
 
 
 def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set[int]) -> bool:

@@ -17,16 +17,19 @@ from tests.oracle.templates import chosen, lines
 
 __all__ = ["cases"]
 
-_ROWS: Final = 6
-_DATA: Final = (f"UNWIND range(0, {_ROWS - 1}) AS at CREATE (:Page {{id: 100 + at, v: -1, w: 0}})",)
+_KEYS: Final = ([1, 2, 1, 3, 2, 1], [1, 2, 3, 1, 2, 3], [1, 2, 1, 2, 1, 2])
+"""No key repeats in the next row. Neo4j's ``UNWIND`` reads that row ahead, and a release that runs
+all calls first would then agree by accident.
+"""
+_DATA: Final = ("UNWIND range(100, 105) AS id CREATE (:Page {id: id, v: -1, w: 0})",)
 _GRAPHS: Final = (
     Graph(_DATA),
     Graph(_DATA, ("CREATE CONSTRAINT page_id FOR (n:Page) REQUIRE n.id IS UNIQUE",)),
 )
 _CALLS: Final = lines("""
     CALL apoc.merge.node(['Page'], {id: row.id}, {v: row.at}, {v: row.at}) YIELD node AS n
-    CALL apoc.cypher.«doIt¦runWrite»('MERGE (p:Page {id: $row.id}) SET p.v = $row.at RETURN p',
-    … {row: row}) YIELD value WITH row, value.p AS n
+    CALL apoc.cypher.«doIt¦runWrite»('MERGE (p:Page {id: $row.id}) ON MATCH SET p:Again
+    … SET p.v = $row.at RETURN p', {row: row}) YIELD value WITH row, value.p AS n
 """)
 _LINKS: Final = "UNWIND row.links AS key MATCH (p:Page {id: key})"
 _COPIES: Final = {
@@ -52,8 +55,8 @@ _COPIES: Final = {
     """),
     "dynamic Cypher": lines("""
         CALL apoc.cypher.doIt('SET p.«v¦w» = v RETURN 1', {p: p, v: @}) YIELD value AS done ¤
-        CALL apoc.do.when(@ > 2, 'SET a.seen = true, p.w = 1', 'SET p.w = 2', {a: n, p: p})
-        … YIELD value AS done ¤
+        CALL apoc.do.when(«@ > 2¦@ > 2¦n:Again», 'SET a.seen = true, p.w = 1', 'SET p.w = 2',
+        … {a: n, p: p}) YIELD value AS done ¤
     """),
 }
 """``@`` stands for a read of the called node."""
@@ -65,5 +68,8 @@ def cases(chance: random.Random) -> Iterator[Case]:
         copy = chance.choice(_COPIES[kind]).replace("¤", "RETURN count(*) AS count")
         text = f"UNWIND $rows AS row {chance.choice(_CALLS)} {_LINKS} {copy}"
         text = chosen(chance, text.replace("@", "«n.v¦n.v¦n['v']¦coalesce(n.v, 0)»"))
-        rows = [{"at": at, "id": chance.randrange(3), "links": [100 + at]} for at in range(_ROWS)]
+        rows = [
+            {"at": at, "id": key, "links": [100 + at]}
+            for at, key in enumerate(chance.choice(_KEYS))
+        ]
         yield single(text, {"rows": rows}, graph=chance.choice(_GRAPHS), topic=f"a copy by {kind}")
