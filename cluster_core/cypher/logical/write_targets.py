@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -22,6 +22,8 @@ from cluster_core.cypher.parser.expressions import (
     Constant,
     Expression,
     HasLabels,
+    ListOf,
+    MapOf,
     Property,
     Slot,
     Subscript,
@@ -30,13 +32,13 @@ from cluster_core.cypher.values import Kind
 
 __all__ = ["write_targets"]
 
-_CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
+_WITH_ELEMENTS: Final = Kind.ELEMENT | Kind.LIST | Kind.MAP | Kind.PATH
 
 
 def write_targets(
     clause: Clause, read: Expression, kinds: list[Kind], changes_read: Callable[[Clause], bool]
 ) -> list[Expression] | None:
-    """Return expressions for those elements, to be evaluated in the place of ``read``.
+    """Return values that are or contain those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
@@ -109,20 +111,38 @@ def _evaluates(write: Clause, read: Expression) -> bool:
 
 
 def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[Expression] | None:
-    """Return the elements that a call gets and may update, or None if a value may contain some.
+    """Return the values that may be or contain an element which a call gets, or None if unknown.
 
-    A merge updates only what it finds.
+    A merge updates only what it finds. An item such as ``row.properties`` stands for itself, since
+    a search of the whole ``row`` could cost far more than the call.
     """
     if call.procedure.name.startswith("apoc.merge."):
         return []
+    if any(nested_in(call.arguments)):
+        return None
+    subject = any_subject_of(read)
 
     def blanked(part: Expression) -> Expression:
         slot = cast("int", any_subject_of(part))
-        is_stored = slot == any_subject_of(read) or kinds[slot] in Kind.ELEMENT
-        return Constant(None) if is_stored else part
+        return Constant(None) if slot == subject or kinds[slot] in Kind.ELEMENT else part
 
-    arguments = with_reads(call.arguments, blanked, any_subject_of)
-    slots = sorted(set[int]().union(*map(slots_of, arguments)))
-    if any(nested_in(arguments)) or any(kinds[slot] & _CONTAINERS for slot in slots):
-        return None
-    return [Slot(slot) for slot in slots if kinds[slot] & Kind.ELEMENT]
+    operands: list[Expression] = []
+    for item in _items(call.arguments):
+        slots = sorted(slots_of(with_reads(item, blanked, any_subject_of)))
+        operands += (Slot(slot) for slot in slots if kinds[slot] in Kind.ELEMENT)
+        containers = [
+            Slot(slot)
+            for slot in slots
+            if kinds[slot] not in Kind.ELEMENT and kinds[slot] & _WITH_ELEMENTS
+        ]
+        if is_volatile(item) or subject in map(any_subject_of, item.walk()):
+            operands += containers
+        elif containers:
+            operands.append(item)
+    return operands
+
+
+def _items(values: list[Expression]) -> Iterator[Expression]:
+    """Yield the values, with the items of a literal list or map in its place."""
+    for value in values:
+        yield from _items([*value.parts()]) if isinstance(value, ListOf | MapOf) else [value]

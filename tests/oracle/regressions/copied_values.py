@@ -55,6 +55,8 @@ _COPIES: Final = {
     """),
     "dynamic Cypher": lines("""
         CALL apoc.cypher.doIt('SET p.«v¦w» = v RETURN 1', {p: p, v: @}) YIELD value AS done ¤
+        CALL apoc.do.when(@ > 2, 'SET p += «data¦row.data»', 'SET p.w = 2',
+        … {p: p, data: row.data, row: row}) YIELD value AS done ¤
         CALL apoc.do.when(«@ > 2¦@ > 2¦n:Again», 'SET a.seen = true, p.w = 1', 'SET p.w = 2',
         … {a: n, p: p}) YIELD value AS done ¤
     """),
@@ -69,7 +71,7 @@ def cases(chance: random.Random) -> Iterator[Case]:
         text = f"UNWIND $rows AS row {chance.choice(_CALLS)} {_LINKS} {copy}"
         text = chosen(chance, text.replace("@", "«n.v¦n.v¦n['v']¦coalesce(n.v, 0)»"))
         rows = [
-            {"at": at, "id": key, "links": [100 + at]}
+            {"at": at, "id": key, "links": [100 + at], "data": {"w": 1}}
             for at, key in enumerate(chance.choice(_KEYS))
         ]
         yield single(text, {"rows": rows}, graph=chance.choice(_GRAPHS), topic=f"a copy by {kind}")

@@ -166,6 +166,10 @@ async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, cla
         "YIELD value AS q",
         "CALL apoc.do.when(n['new'], 'SET a.w = 1, p.v = i', 'SET p.v = 3', {a: n, p: p, i: i}) "
         "YIELD value AS q",
+        "WITH *, {data: {v: i}} AS row CALL apoc.do.when(n.new, 'SET p += data', 'SET p.v = 3', "
+        "{p: p, data: row.data}) YIELD value AS q",
+        "WITH *, [n, p] AS both CALL apoc.cypher.doIt('SET p.v = v', {p: both[1], v: n.v}) "
+        "YIELD value AS q",
         "CALL apoc.create.removeProperties(p, ['v']) YIELD node AS q SET p.v = n.v",
         "CALL apoc.do.case([n.new, 'SET a:Fresh, p.v = i'], 'SET p.v = 3', {a: n, p: p, i: i}) "
         "YIELD value AS q",
