@@ -135,7 +135,7 @@ def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[
             for slot in slots
             if kinds[slot] not in Kind.ELEMENT and kinds[slot] & _WITH_ELEMENTS
         ]
-        if is_volatile(item) or subject in map(any_subject_of, item.walk()):
+        if is_volatile(item) or subject in slots_of(item):
             operands += containers
         elif containers:
             operands.append(item)

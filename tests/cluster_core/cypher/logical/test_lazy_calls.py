@@ -102,6 +102,7 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
             (f"WITH *, [n] AS list CALL {call} {AFTERWARDS} (t:T) RETURN t.v", [12, 23])
             for call in (
                 "apoc.create.setProperty(value.n, 'v', n.v + 10) YIELD node",
+                "apoc.create.setProperty(elementId(n), 'v', n.v + 10) YIELD node",
                 "apoc.create.setProperty(list, 'v', n.v + 10) YIELD node",
                 "apoc.cypher.doIt('SET a.v = v RETURN 1', {a: value.n, v: n.v + 10}) "
                 "YIELD value AS x",
