@@ -54,7 +54,6 @@ from cluster_core.cypher.binder.bound_tree import (
 )
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.logical.analysis import (
     DISTANCE_MAX,
     children,
@@ -74,7 +73,7 @@ from cluster_core.cypher.logical.early_reads import (
     subject_of,
     with_reads,
 )
-from cluster_core.cypher.logical.operators import Frozen, Holds
+from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
 from cluster_core.cypher.logical.write_targets import write_targets
 from cluster_core.cypher.parser import expressions as tree
@@ -351,12 +350,7 @@ class _Rewriter:
         early = reads.from_copy(read, slot)
         if not (targets or _calls_in(clauses[-1])):
             return early
-        tests = [
-            tree.Binary("=", it, Slot(slot))
-            if kind(it, self.info) in Kind.ELEMENT
-            else Holds(it, Slot(slot))
-            for it in targets
-        ]
+        tests: list[Expression] = [tree.Binary("=", target, Slot(slot)) for target in targets]
         is_unchanged = same_value(read, final.from_copy(read, slot))
         return tree.Case(None, [*tests, is_unchanged], [*[read] * len(tests), early], read)
 

@@ -39,7 +39,6 @@ __all__ = [
     "Deduplicate",
     "Filter",
     "Frozen",
-    "Holds",
     "Match",
     "Operator",
     "PartPositions",
@@ -68,15 +67,6 @@ class Frozen(Expression):
     value: Expression
     is_deep: bool = True
     """The elements in lists, maps and paths are copied too."""
-
-
-@dataclass(slots=True)
-class Holds(Expression):
-    """True if a value is an element, or contains it at any depth."""
-
-    PARTS = ("value", "element")
-    value: Expression
-    element: Expression
 
 
 @dataclass(slots=True)

@@ -3,26 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure
-from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.logical.dependencies import EVERYTHING, Aspect, Footprint
-from cluster_core.cypher.parser import clauses as syntax
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf
-from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.parser.walking import walk_syntax
-from cluster_core.errors import TooLarge
 
-__all__ = [
-    "computed_names",
-    "dynamic_updates",
-    "effects_of",
-    "is_declared_eager",
-    "is_lazy",
-    "updates_first_argument",
-]
+__all__ = ["computed_names", "effects_of", "is_declared_eager", "is_lazy", "updates_first_argument"]
 
 _EAGER: Final = frozenset(
     f"apoc.refactor.{name}" for name in ("from", "invert", "mergeNodes", "to")
@@ -36,7 +23,6 @@ _WITHOUT_ROW_EFFECTS: Final = (
     "kotoba.expiry.",
 )
 """Prefixes of the procedures that write a whole graph, the schema, or only locks."""
-_ANY_KEY: Final = frozenset({None})
 
 
 def is_declared_eager(call: CallProcedure) -> bool:
@@ -135,47 +121,3 @@ def updates_first_argument(call: CallProcedure) -> bool:
     """Return True if a call changes only the elements that its first argument names."""
     access = _access_of(call)
     return access.updates_first if access else call.procedure.name == "apoc.create.setLabels"
-
-
-def dynamic_updates(call: CallProcedure) -> frozenset[str | None]:
-    """Return the keys that a call's dynamic Cypher updates. "" stands for a label.
-
-    None stands for any key: the statement is no literal, or the procedure is another one.
-    """
-    match call.procedure.name, call.arguments:
-        case "apoc.do.case", [ListOf(cases), otherwise, _]:
-            texts = [*cases[1::2], otherwise]
-        case "apoc.do.when", [_, *texts, _]:
-            pass
-        case "apoc.cypher.doIt" | "apoc.cypher.runWrite", [*texts, _]:
-            pass
-        case _:
-            return _ANY_KEY
-    keys = (
-        _keys_set(str(it.value or "")) if isinstance(it, Constant) else _ANY_KEY for it in texts
-    )
-    return frozenset[str | None]().union(*keys)
-
-
-@lru_cache(maxsize=8)
-def _keys_set(text: str) -> frozenset[str | None]:
-    try:
-        return frozenset(_updates(parse(text))) if text.strip() else frozenset()
-    except (CypherError, TooLarge):
-        return _ANY_KEY
-
-
-def _updates(statement: syntax.Statement) -> Iterator[str | None]:
-    for part in walk_syntax(statement):
-        match part:
-            case syntax.SetProperty(key=Constant(str(key))):
-                yield key
-            case syntax.SetLabels():
-                yield ""
-            case (
-                syntax.SetProperty()
-                | syntax.SetProperties()
-                | syntax.Delete()
-                | syntax.CallProcedure()
-            ):
-                yield None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -14,16 +14,15 @@ from cluster_core.cypher.logical.analysis import (
     parts_of,
     slots_bound,
 )
+from cluster_core.cypher.logical.dynamic_updates import LABEL, dynamic_updates
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
-from cluster_core.cypher.logical.procedure_effects import dynamic_updates, updates_first_argument
+from cluster_core.cypher.logical.procedure_effects import updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
     Call,
     Constant,
     Expression,
     HasLabels,
-    ListOf,
-    MapOf,
     Property,
     Slot,
     Subscript,
@@ -32,13 +31,13 @@ from cluster_core.cypher.values import Kind
 
 __all__ = ["write_targets"]
 
-_WITH_ELEMENTS: Final = Kind.ELEMENT | Kind.LIST | Kind.MAP | Kind.PATH
+_CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
 
 
 def write_targets(
     clause: Clause, read: Expression, kinds: list[Kind], changes_read: Callable[[Clause], bool]
 ) -> list[Expression] | None:
-    """Return values that are or contain those elements, to be evaluated in the place of ``read``.
+    """Return expressions for those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
@@ -72,23 +71,29 @@ def _changes(clause: Clause) -> list[Change]:
 def _targets_of_call(
     call: CallProcedure, read: Expression, kinds: list[Kind]
 ) -> list[Expression] | None:
-    if not _may_change(dynamic_updates(call), read):
-        return []
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
             if kinds[slot] in Kind.ELEMENT:  # and not a list or an id
                 return [first]
-    return _operands(call, read, kinds) if _evaluates(call, read) else None
+    has_read, targets = _evaluates(call, read), list[Expression]()
+    for key, subject in dynamic_updates(call):
+        # An element that it finds and updates from a map is taken for another one.
+        if not _may_change(key, read) or (has_read and key is None and subject == "found"):
+            continue
+        if not isinstance(subject, Expression) or any(nested_in([subject])):
+            return _operands(call, read, kinds) if has_read else None
+        targets += [] if subject in targets else [subject]
+    return targets
 
 
-def _may_change(keys: frozenset[str | None], read: Expression) -> bool:
-    """Return True if an update of ``keys``, as ``dynamic_updates`` gives them, may be read."""
+def _may_change(key: str | None, read: Expression) -> bool:
+    """Return True if ``read`` may see an update of the ``key`` of a ``DynamicUpdate``."""
     match read:
-        case Property(_, key) | Subscript(_, Constant(str(key))):
-            return not keys.isdisjoint({None, key})
+        case Property(_, name) | Subscript(_, Constant(str(name))):
+            return key in (None, name)
         case HasLabels() | Call("labels"):
-            return not keys.isdisjoint({None, ""})
-    return bool(keys)
+            return key in (None, LABEL)
+    return True
 
 
 def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set[int]) -> bool:
@@ -111,38 +116,20 @@ def _evaluates(write: Clause, read: Expression) -> bool:
 
 
 def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[Expression] | None:
-    """Return the values that may be or contain an element which a call gets, or None if unknown.
+    """Return the elements that a call gets and may update, or None if a value may contain some.
 
-    A merge updates only what it finds. An item such as ``row.properties`` stands for itself, since
-    a search of the whole ``row`` could cost far more than the call.
+    A merge updates only what it finds.
     """
     if call.procedure.name.startswith("apoc.merge."):
         return []
-    if any(nested_in(call.arguments)):
-        return None
-    subject = any_subject_of(read)
 
     def blanked(part: Expression) -> Expression:
         slot = cast("int", any_subject_of(part))
-        return Constant(None) if slot == subject or kinds[slot] in Kind.ELEMENT else part
+        is_stored = slot == any_subject_of(read) or kinds[slot] in Kind.ELEMENT
+        return Constant(None) if is_stored else part
 
-    operands: list[Expression] = []
-    for item in _items(call.arguments):
-        slots = sorted(slots_of(with_reads(item, blanked, any_subject_of)))
-        operands += (Slot(slot) for slot in slots if kinds[slot] in Kind.ELEMENT)
-        containers = [
-            Slot(slot)
-            for slot in slots
-            if kinds[slot] not in Kind.ELEMENT and kinds[slot] & _WITH_ELEMENTS
-        ]
-        if is_volatile(item) or subject in slots_of(item):
-            operands += containers
-        elif containers:
-            operands.append(item)
-    return operands
-
-
-def _items(values: list[Expression]) -> Iterator[Expression]:
-    """Yield the values, with the items of a literal list or map in its place."""
-    for value in values:
-        yield from _items([*value.parts()]) if isinstance(value, ListOf | MapOf) else [value]
+    arguments = with_reads(call.arguments, blanked, any_subject_of)
+    slots = sorted(set[int]().union(*map(slots_of, arguments)))
+    if any(nested_in(arguments)) or any(kinds[slot] & _CONTAINERS for slot in slots):
+        return None
+    return [Slot(slot) for slot in slots if kinds[slot] & Kind.ELEMENT]

@@ -363,21 +363,3 @@ class ElementCopies(Evaluator):
             copies.append(with_elements(value, copy) if is_copied else value)
             await run.spend(2)
         return copies
-
-
-@dataclass(frozen=True, slots=True)
-class Containment(Evaluator):
-    """Evaluates ``Holds``."""
-
-    source: Evaluator
-    element: Evaluator
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        values, elements = await self.source.column(run, rows), await self.element.column(run, rows)
-        found: list[Datum] = []
-        for value, element in zip(values, elements, strict=True):
-            if type(value) in BULKY and id(value) not in run.parameter_ids:
-                run.examine(value)
-            found.append(element in elements_in(value))
-            await run.spend(2)
-        return found

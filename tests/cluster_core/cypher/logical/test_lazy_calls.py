@@ -103,6 +103,10 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
             for call in (
                 "apoc.create.setProperty(value.n, 'v', n.v + 10) YIELD node",
                 "apoc.create.setProperty(elementId(n), 'v', n.v + 10) YIELD node",
+                "apoc.cypher.doIt('MATCH (a:T {k: k}) SET a.v = v RETURN 1', "
+                "{k: list[0].k, v: n.v + 10}) YIELD value AS x",
+                "apoc.cypher.doIt('UNWIND list AS a SET a += {v: v} RETURN 1', "
+                "{list: list, v: n.v + 10}) YIELD value AS x",
                 "apoc.create.setProperty(list, 'v', n.v + 10) YIELD node",
                 "apoc.cypher.doIt('SET a.v = v RETURN 1', {a: value.n, v: n.v + 10}) "
                 "YIELD value AS x",
@@ -169,6 +173,10 @@ async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, cla
         "YIELD value AS q",
         "WITH *, {data: {v: i}} AS row CALL apoc.do.when(n.new, 'SET p += data', 'SET p.v = 3', "
         "{p: p, data: row.data}) YIELD value AS q",
+        "WITH *, {data: {v: i}} AS row CALL apoc.do.when(n.v = i, "
+        "'MERGE (q:P {i: i}) SET q += data', '', {i: i, data: row.data}) YIELD value AS q",
+        "WITH *, {i: i} AS row CALL apoc.cypher.doIt('CREATE (q:Log) SET q = row, p.v = v', "
+        "{p: p, row: row, v: n.v}) YIELD value AS q",
         "WITH *, [n, p] AS both CALL apoc.cypher.doIt('SET p.v = v', {p: both[1], v: n.v}) "
         "YIELD value AS q",
         "CALL apoc.create.removeProperties(p, ['v']) YIELD node AS q SET p.v = n.v",

@@ -1,0 +1,120 @@
+"""What the literal statements of dynamic Cypher, such as those of ``apoc.do.when``, may update."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Final, Literal, NamedTuple
+
+from cluster_core.cypher.binder.bound_tree import CallProcedure
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.parser import clauses as syntax
+from cluster_core.cypher.parser.expressions import (
+    Constant,
+    ElementPattern,
+    Expression,
+    ListOf,
+    MapOf,
+    Parameter,
+    Variable,
+)
+from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.parser.walking import walk_syntax
+from cluster_core.errors import TooLarge
+
+__all__ = ["LABEL", "DynamicUpdate", "dynamic_updates"]
+
+LABEL: Final = ""
+
+
+class DynamicUpdate(NamedTuple):
+    key: str | None
+    """A property, ``LABEL``, or None for any."""
+    subject: Expression | Literal["found"] | None
+    """The call's argument that is updated, an element that a pattern finds, or None if unknown."""
+
+
+_UNKNOWN: Final = DynamicUpdate(None, None)
+_CREATING: Final = ("apoc.create.node", "apoc.create.relationship")
+
+
+class _Summary(NamedTuple):
+    updates: list[tuple[str | None, str | None]]
+    """Each key with the name of its subject. None is for one that the statement computes."""
+    found: set[str]
+    """The variables in the patterns of ``MATCH`` and ``MERGE``."""
+
+
+def dynamic_updates(call: CallProcedure) -> Iterator[DynamicUpdate]:
+    """Yield the updates of elements that existed before the call. Another procedure may do any."""
+    match call.procedure.name, call.arguments:
+        case "apoc.do.case", [ListOf(cases), otherwise, parameters]:
+            texts = [*cases[1::2], otherwise]
+        case "apoc.do.when", [_, *texts, parameters]:
+            pass
+        case "apoc.cypher.doIt" | "apoc.cypher.runWrite", [*texts, parameters]:
+            pass
+        case _:
+            yield _UNKNOWN
+            return
+    for text in texts:
+        summary = _summary(str(text.value or "")) if isinstance(text, Constant) else None
+        if summary is None:
+            yield _UNKNOWN
+            continue
+        for key, name in summary.updates:
+            if name is None or not isinstance(parameters, MapOf):
+                yield DynamicUpdate(key, None)
+            elif name in (given := dict(zip(parameters.keys, parameters.values, strict=True))):
+                yield DynamicUpdate(key, given[name])
+            elif name in summary.found:
+                yield DynamicUpdate(key, "found")
+
+
+@lru_cache(maxsize=8)
+def _summary(text: str) -> _Summary | None:
+    try:
+        parts = [*walk_syntax(parse(text))] if text.strip() else []
+    except (CypherError, TooLarge):
+        return None
+    computed = {name for part in parts for name in _computed_by(part)}
+    updates = [
+        (key, None if name in computed else name) for part in parts for key, name in _updates(part)
+    ]
+    searches = [part for part in parts if isinstance(part, syntax.Match | syntax.Merge)]
+    patterns = (it for it in walk_syntax(searches) if isinstance(it, ElementPattern))
+    return _Summary(updates, {it.variable.name for it in patterns if it.variable})
+
+
+def _updates(part: object) -> list[tuple[str | None, str | None]]:
+    match part:
+        case syntax.SetProperty(subject, Constant(str(key))):
+            return [(key, _name_of(subject))]
+        case syntax.SetProperties(subject, MapOf(keys), False):
+            return [(key, _name_of(subject)) for key in keys]
+        case syntax.SetProperty(subject) | syntax.SetProperties(subject):
+            return [(None, _name_of(subject))]
+        case syntax.SetLabels(subject):
+            return [(LABEL, _name_of(subject))]
+        case syntax.CallProcedure(name) if name.startswith(_CREATING):
+            return []
+    return [(None, None)] if isinstance(part, syntax.Delete | syntax.CallProcedure) else []
+
+
+def _computed_by(part: object) -> list[str]:
+    """Return the variables that it binds to anything but a pattern's element or their namesake."""
+    match part:
+        case syntax.Item(value, name) if _name_of(value) != name:
+            return [name]
+        case syntax.Unwind(variable=variable) | syntax.Foreach(variable=variable):
+            return [variable.name]
+        case syntax.Let(values):
+            return [variable.name for variable, _ in values]
+        case syntax.CallProcedure(yields=list(yields)):
+            return [variable.name for _, variable in yields]
+    return []
+
+
+def _name_of(value: Expression) -> str | None:
+    """Each parameter of dynamic Cypher is also a variable."""
+    return value.name if isinstance(value, Variable | Parameter) else None
