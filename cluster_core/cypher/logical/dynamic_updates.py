@@ -31,16 +31,25 @@ class DynamicUpdate(NamedTuple):
     key: str | None
     """A property, ``LABEL``, or None for any."""
     subject: Expression | Literal["found"] | None
-    """The call's argument that is updated, an element that a pattern finds, or None if unknown."""
+    """The call's argument that is updated, or None if the subject is unknown.
+
+    "found" is for an element that a pattern finds, and that gets a map which is no literal.
+    """
 
 
 _UNKNOWN: Final = DynamicUpdate(None, None)
 _CREATING: Final = ("apoc.create.node", "apoc.create.relationship")
 
 
+class _Write(NamedTuple):
+    key: str | None
+    name: str | None
+    """That of its subject, or None for one that the statement computes."""
+    is_from_data: bool = False
+
+
 class _Summary(NamedTuple):
-    updates: list[tuple[str | None, str | None]]
-    """Each key with the name of its subject. None is for one that the statement computes."""
+    writes: list[_Write]
     found: set[str]
     """The variables in the patterns of ``MATCH`` and ``MERGE``."""
 
@@ -62,13 +71,13 @@ def dynamic_updates(call: CallProcedure) -> Iterator[DynamicUpdate]:
         if summary is None:
             yield _UNKNOWN
             continue
-        for key, name in summary.updates:
+        for key, name, is_from_data in summary.writes:
             if name is None or not isinstance(parameters, MapOf):
                 yield DynamicUpdate(key, None)
             elif name in (given := dict(zip(parameters.keys, parameters.values, strict=True))):
                 yield DynamicUpdate(key, given[name])
-            elif name in summary.found:
-                yield DynamicUpdate(key, "found")
+            if name in summary.found:  # it may hide a parameter
+                yield DynamicUpdate(key, "found" if is_from_data else None)
 
 
 @lru_cache(maxsize=8)
@@ -78,27 +87,31 @@ def _summary(text: str) -> _Summary | None:
     except (CypherError, TooLarge):
         return None
     computed = {name for part in parts for name in _computed_by(part)}
-    updates = [
-        (key, None if name in computed else name) for part in parts for key, name in _updates(part)
+    writes = [
+        write._replace(name=None) if write.name in computed else write
+        for part in parts
+        for write in _writes(part)
     ]
     searches = [part for part in parts if isinstance(part, syntax.Match | syntax.Merge)]
     patterns = (it for it in walk_syntax(searches) if isinstance(it, ElementPattern))
-    return _Summary(updates, {it.variable.name for it in patterns if it.variable})
+    return _Summary(writes, {it.variable.name for it in patterns if it.variable})
 
 
-def _updates(part: object) -> list[tuple[str | None, str | None]]:
+def _writes(part: object) -> list[_Write]:
     match part:
         case syntax.SetProperty(subject, Constant(str(key))):
-            return [(key, _name_of(subject))]
+            return [_Write(key, _name_of(subject))]
         case syntax.SetProperties(subject, MapOf(keys), False):
-            return [(key, _name_of(subject)) for key in keys]
-        case syntax.SetProperty(subject) | syntax.SetProperties(subject):
-            return [(None, _name_of(subject))]
+            return [_Write(key, _name_of(subject)) for key in keys]
+        case syntax.SetProperty(subject) | syntax.SetProperties(subject, MapOf()):
+            return [_Write(None, _name_of(subject))]
+        case syntax.SetProperties(subject):
+            return [_Write(None, _name_of(subject), is_from_data=True)]
         case syntax.SetLabels(subject):
-            return [(LABEL, _name_of(subject))]
+            return [_Write(LABEL, _name_of(subject))]
         case syntax.CallProcedure(name) if name.startswith(_CREATING):
             return []
-    return [(None, None)] if isinstance(part, syntax.Delete | syntax.CallProcedure) else []
+    return [_Write(None, None)] if isinstance(part, syntax.Delete | syntax.CallProcedure) else []
 
 
 def _computed_by(part: object) -> list[str]:

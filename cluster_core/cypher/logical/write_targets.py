@@ -77,13 +77,18 @@ def _targets_of_call(
                 return [first]
     has_read, targets = _evaluates(call, read), list[Expression]()
     for key, subject in dynamic_updates(call):
-        # An element that it finds and updates from a map is taken for another one.
-        if not _may_change(key, read) or (has_read and key is None and subject == "found"):
-            continue
-        if not isinstance(subject, Expression) or any(nested_in([subject])):
+        if not _may_change(key, read) or (has_read and subject == "found"):
+            continue  # what it finds is taken for another element than that of its row
+        if not (isinstance(subject, Expression) and _is_plain(subject, read)):
             return _operands(call, read, kinds) if has_read else None
         targets += [] if subject in targets else [subject]
     return targets
+
+
+def _is_plain(target: Expression, read: Expression) -> bool:
+    """Return True if ``target`` is cheap to evaluate again, and then gives the same element."""
+    are_lookups = (isinstance(it, Slot | Constant | Property | Subscript) for it in target.walk())
+    return all(are_lookups) and any_subject_of(read) not in slots_of(target)
 
 
 def _may_change(key: str | None, read: Expression) -> bool:

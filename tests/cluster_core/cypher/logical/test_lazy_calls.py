@@ -107,6 +107,14 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
                 "{k: list[0].k, v: n.v + 10}) YIELD value AS x",
                 "apoc.cypher.doIt('UNWIND list AS a SET a += {v: v} RETURN 1', "
                 "{list: list, v: n.v + 10}) YIELD value AS x",
+                *(
+                    f"apoc.cypher.doIt('{text} RETURN 1', {{t: t, k: list[0].k, v: n.v + 10}}) "
+                    "YIELD value AS x"
+                    for text in (
+                        "MATCH (a:T {k: k}) SET a = {k: k, v: v}",
+                        "WITH k, v MATCH (t:T {k: k}) SET t.v = v",
+                    )
+                ),
                 "apoc.create.setProperty(list, 'v', n.v + 10) YIELD node",
                 "apoc.cypher.doIt('SET a.v = v RETURN 1', {a: value.n, v: n.v + 10}) "
                 "YIELD value AS x",
@@ -177,6 +185,8 @@ async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, cla
         "'MERGE (q:P {i: i}) SET q += data', '', {i: i, data: row.data}) YIELD value AS q",
         "WITH *, {i: i} AS row CALL apoc.cypher.doIt('CREATE (q:Log) SET q = row, p.v = v', "
         "{p: p, row: row, v: n.v}) YIELD value AS q",
+        "CALL apoc.cypher.doIt('SET q.v = v', {q: CASE WHEN n.v = i THEN p END, v: n.v}) "
+        "YIELD value AS q",
         "WITH *, [n, p] AS both CALL apoc.cypher.doIt('SET p.v = v', {p: both[1], v: n.v}) "
         "YIELD value AS q",
         "CALL apoc.create.removeProperties(p, ['v']) YIELD node AS q SET p.v = n.v",
