@@ -281,7 +281,7 @@ class BoundedHttp(HttpToolsProtocol):
         if self._refused is not None or len(self.pipeline) >= PIPELINED_MAX:
             raise _Refused
         self._end_head()
-        super().on_headers_complete()
+        self._start_request()
         if self.expect_100_continue and self.cycle is not None:
             _close_unless_continued(self.cycle)
 
@@ -323,6 +323,18 @@ class BoundedHttp(HttpToolsProtocol):
         lines = [b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, version)]
         lines += [b"%b: %b" % header for header in self.headers if header[0] != b"upgrade"]
         return b"\r\n".join((*lines, b"", b""))
+
+    def _start_request(self) -> None:
+        """Serve a request also without exactly one ``Host``, which newer uvicorn refuses.
+
+        The scope keeps the headers as they were sent.
+        """
+        sent = self.headers
+        self.headers = [(b"host", b""), *(header for header in sent if header[0] != b"host")]
+        try:
+            super().on_headers_complete()
+        finally:
+            self.headers = sent
 
     def _end_head(self) -> None:
         self._in_head = False

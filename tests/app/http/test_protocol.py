@@ -101,6 +101,21 @@ async def test_a_request_that_offers_http_2_is_served(body: tuple[bytes, ...]) -
     assert asked == [b"hello", b"hello", b""]
 
 
+@pytest.mark.parametrize("hosts", [[], [b"x"], [b"x", b"y"]])
+async def test_the_application_gets_the_host_headers_that_were_sent(hosts: list[bytes]) -> None:
+    seen = []
+
+    async def listen(scope: Scope, receive: Receive, send: Send) -> None:
+        seen.extend(value for name, value in scope["headers"] if name == b"host")
+        await send({"type": "http.response.start", "status": 204, "headers": []})
+        await send({"type": "http.response.body"})
+
+    async with connected(listen) as (reader, writer):
+        writer.write(b"GET / HTTP/1.1\r\n%b\r\n" % b"".join(b"Host: %b\r\n" % it for it in hosts))
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 204 ")
+    assert seen == hosts
+
+
 class Stuck:
     """An application that answers the first one at length, and others when it is cancelled."""
 
