@@ -1,4 +1,4 @@
-"""What the literal statements of dynamic Cypher, such as those of ``apoc.do.when``, may update."""
+"""Write analysis of the literal statements of dynamic Cypher, as in ``apoc.do.when``."""
 
 from __future__ import annotations
 
