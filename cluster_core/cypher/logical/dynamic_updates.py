@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.errors import CypherError
@@ -15,6 +15,7 @@ from cluster_core.cypher.parser.expressions import (
     Expression,
     ListOf,
     MapOf,
+    NodePattern,
     Parameter,
     Variable,
 )
@@ -22,19 +23,25 @@ from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.parser.walking import walk_syntax
 from cluster_core.errors import TooLarge
 
-__all__ = ["LABEL", "DynamicUpdate", "dynamic_updates"]
+__all__ = ["LABEL", "DynamicUpdate", "Found", "dynamic_updates"]
 
 LABEL: Final = ""
+
+
+class Found(NamedTuple):
+    """An element that a pattern of the dynamic statement finds."""
+
+    is_node: bool
+    labels: frozenset[str]
+    is_set_from_data: bool
+    """It gets a map that is no literal."""
 
 
 class DynamicUpdate(NamedTuple):
     key: str | None
     """A property, ``LABEL``, or None for any."""
-    subject: Expression | Literal["found"] | None
-    """The call's argument that is updated, or None if the subject is unknown.
-
-    "found" is for an element that a pattern finds, and that gets a map which is no literal.
-    """
+    subject: Expression | Found | None
+    """The call's argument that is updated, or None if the subject is unknown."""
 
 
 _UNKNOWN: Final = DynamicUpdate(None, None)
@@ -45,13 +52,10 @@ class _Write(NamedTuple):
     key: str | None
     name: str | None
     """That of its subject, or None for one that the statement computes."""
-    is_from_data: bool = False
-
-
-class _Summary(NamedTuple):
-    writes: list[_Write]
-    found: set[str]
-    """The variables in the patterns of ``MATCH`` and ``MERGE``."""
+    found: Found | None
+    """What a pattern binds to that name, if the element can have existed before."""
+    hides_parameter: bool
+    """A parameter of that name may be out of scope at the pattern."""
 
 
 def dynamic_updates(call: CallProcedure) -> Iterator[DynamicUpdate]:
@@ -67,51 +71,91 @@ def dynamic_updates(call: CallProcedure) -> Iterator[DynamicUpdate]:
             yield _UNKNOWN
             return
     for text in texts:
-        summary = _summary(str(text.value or "")) if isinstance(text, Constant) else None
-        if summary is None:
+        writes = _writes_of(str(text.value or "")) if isinstance(text, Constant) else None
+        if writes is None:
             yield _UNKNOWN
             continue
-        for key, name, is_from_data in summary.writes:
+        for key, name, found, hides_parameter in writes:
+            argument = None
             if name is None or not isinstance(parameters, MapOf):
                 yield DynamicUpdate(key, None)
-            elif name in (given := dict(zip(parameters.keys, parameters.values, strict=True))):
-                yield DynamicUpdate(key, given[name])
-            if name in summary.found:  # it may hide a parameter
-                yield DynamicUpdate(key, "found" if is_from_data else None)
+            elif name in parameters.keys:
+                argument = dict(zip(parameters.keys, parameters.values, strict=True))[name]
+                yield DynamicUpdate(key, argument)
+            if found and (argument is None or hides_parameter):
+                yield DynamicUpdate(key, found)
 
 
 @lru_cache(maxsize=8)
-def _summary(text: str) -> _Summary | None:
+def _writes_of(text: str) -> list[_Write] | None:
     try:
         parts = [*walk_syntax(parse(text))] if text.strip() else []
     except (CypherError, TooLarge):
         return None
     computed = {name for part in parts for name in _computed_by(part)}
-    writes = [
-        write._replace(name=None) if write.name in computed else write
-        for part in parts
-        for write in _writes(part)
-    ]
-    searches = [part for part in parts if isinstance(part, syntax.Match | syntax.Merge)]
-    patterns = (it for it in walk_syntax(searches) if isinstance(it, ElementPattern))
-    return _Summary(writes, {it.variable.name for it in patterns if it.variable})
+    patterns = _patterns_in([it for it in parts if isinstance(it, syntax.Match | syntax.Merge)])
+    on_new = {id(change) for part in parts for change in _changes_of_new(part, patterns)}
+    scopes = [names for part in parts if (names := _scope_after(part)) is not None]
+    writes = []
+    for part in parts:
+        for key, name in _writes(part):
+            found = None
+            if name in patterns and id(part) not in on_new:
+                found = _found_by(patterns[name], part)
+            is_hidden = not all(name in scope for scope in scopes)
+            writes.append(_Write(key, None if name in computed else name, found, is_hidden))
+    return writes
 
 
-def _writes(part: object) -> list[_Write]:
+def _writes(part: object) -> list[tuple[str | None, str | None]]:
+    """Return the key and the subject's name of each update."""
     match part:
         case syntax.SetProperty(subject, Constant(str(key))):
-            return [_Write(key, _name_of(subject))]
+            return [(key, _name_of(subject))]
         case syntax.SetProperties(subject, MapOf(keys), False):
-            return [_Write(key, _name_of(subject)) for key in keys]
-        case syntax.SetProperty(subject) | syntax.SetProperties(subject, MapOf()):
-            return [_Write(None, _name_of(subject))]
-        case syntax.SetProperties(subject):
-            return [_Write(None, _name_of(subject), is_from_data=True)]
+            return [(key, _name_of(subject)) for key in keys]
+        case syntax.SetProperty(subject) | syntax.SetProperties(subject):
+            return [(None, _name_of(subject))]
         case syntax.SetLabels(subject):
-            return [_Write(LABEL, _name_of(subject))]
+            return [(LABEL, _name_of(subject))]
         case syntax.CallProcedure(name) if name.startswith(_CREATING):
             return []
-    return [_Write(None, None)] if isinstance(part, syntax.Delete | syntax.CallProcedure) else []
+    return [(None, None)] if isinstance(part, syntax.Delete | syntax.CallProcedure) else []
+
+
+def _patterns_in(root: object) -> dict[str, list[ElementPattern]]:
+    """Return the patterns of nodes and relationships, by their variable."""
+    patterns: dict[str, list[ElementPattern]] = {}
+    for part in walk_syntax(root):
+        if isinstance(part, ElementPattern) and part.variable:
+            patterns.setdefault(part.variable.name, []).append(part)
+    return patterns
+
+
+def _changes_of_new(part: object, patterns: dict[str, list[ElementPattern]]) -> list[syntax.Change]:
+    """Return the items of an ``ON CREATE`` whose subject is in no earlier clause's pattern."""
+    if not isinstance(part, syntax.Merge):
+        return []
+    names = _patterns_in(part.pattern)
+    declared = {name for name in names if all(it.start > part.start for it in patterns[name])}
+    return [change for change in part.on_create if _name_of(change.subject) in declared]
+
+
+def _found_by(patterns: list[ElementPattern], write: object) -> Found:
+    nodes = [pattern for pattern in patterns if isinstance(pattern, NodePattern)]
+    labels = (name for node in nodes if node.labels for name in node.labels.names("all") or ())
+    is_from_data = isinstance(write, syntax.SetProperties) and not isinstance(write.value, MapOf)
+    return Found(bool(nodes), frozenset(labels), is_from_data)
+
+
+def _scope_after(part: object) -> set[str] | None:
+    """Return the variables that are sure to stay in scope, or None if all do."""
+    match part:
+        case syntax.Projection(final=False, everything=False, items=items):
+            return {item.name for item in items}
+        case syntax.CallSubquery() | syntax.Part() | syntax.When() | syntax.Query([_, _, *_]):
+            return set()
+    return None
 
 
 def _computed_by(part: object) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -14,33 +14,41 @@ from cluster_core.cypher.logical.analysis import (
     parts_of,
     slots_bound,
 )
-from cluster_core.cypher.logical.dynamic_updates import LABEL, dynamic_updates
+from cluster_core.cypher.logical.dynamic_updates import LABEL, Found, dynamic_updates
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
-from cluster_core.cypher.logical.procedure_effects import updates_first_argument
+from cluster_core.cypher.logical.procedure_effects import effects_of, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
     Call,
+    Comprehension,
     Constant,
     Expression,
     HasLabels,
     Property,
+    Quantifier,
+    Reduce,
     Slot,
     Subscript,
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["write_targets"]
+__all__ = ["merged_labels", "write_targets"]
 
 _CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
 
 
 def write_targets(
-    clause: Clause, read: Expression, kinds: list[Kind], changes_read: Callable[[Clause], bool]
+    clause: Clause,
+    read: Expression,
+    kinds: list[Kind],
+    merged: frozenset[str],
+    changes_read: Callable[[Clause], bool],
 ) -> list[Expression] | None:
     """Return expressions for those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
+    ``merged`` is :func:`merged_labels` of the calls whose work ``read`` may see.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
@@ -48,7 +56,7 @@ def write_targets(
     found: list[Expression] = []
     for part in parts:
         if isinstance(part, CallProcedure) and changes_read(part):
-            targets = _targets_of_call(part, read, kinds)
+            targets = _targets_of_call(part, read, kinds, merged)
         else:
             targets = [it.subject for it in _changes(part) if changes_read(Update([it]))]
         if targets is None:
@@ -60,6 +68,20 @@ def write_targets(
     return found
 
 
+def merged_labels(calls: Iterable[CallProcedure]) -> frozenset[str]:
+    """Return the labels by which the calls find the nodes that they update, or none if unknown."""
+    sought: list[frozenset[str]] = []
+    for call in calls:
+        if all(own := effects_of(call).sought):
+            sought += own
+            continue
+        for _, subject in dynamic_updates(call):
+            if not isinstance(subject, Found):
+                return frozenset()
+            sought += [subject.labels] if subject.is_node else []
+    return frozenset[str]().union(*sought) if all(sought) else frozenset()
+
+
 def _changes(clause: Clause) -> list[Change]:
     """Return the updates that may reach an element which existed before."""
     if isinstance(clause, Merge):
@@ -69,7 +91,7 @@ def _changes(clause: Clause) -> list[Change]:
 
 
 def _targets_of_call(
-    call: CallProcedure, read: Expression, kinds: list[Kind]
+    call: CallProcedure, read: Expression, kinds: list[Kind], merged: frozenset[str]
 ) -> list[Expression] | None:
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
@@ -77,18 +99,42 @@ def _targets_of_call(
                 return [first]
     has_read, targets = _evaluates(call, read), list[Expression]()
     for key, subject in dynamic_updates(call):
-        if not _may_change(key, read) or (has_read and subject == "found"):
-            continue  # what it finds is taken for another element than that of its row
-        if not (isinstance(subject, Expression) and _is_plain(subject, read)):
+        if not _may_change(key, read):
+            continue
+        if isinstance(subject, Found) and (
+            _is_other(subject, kinds[cast("int", any_subject_of(read))], merged)
+            or (has_read and subject.is_set_from_data)  # taken for another element too
+        ):
+            continue
+        if not (isinstance(subject, Expression) and _is_repeatable(subject, read, kinds)):
             return _operands(call, read, kinds) if has_read else None
         targets += [] if subject in targets else [subject]
     return targets
 
 
-def _is_plain(target: Expression, read: Expression) -> bool:
+def _is_other(found: Found, kind: Kind, merged: frozenset[str]) -> bool:
+    """Return True if it is taken for another element than one of that kind from the calls.
+
+    An untyped value counts as a node, and nodes that are found by different labels as different.
+    """
+    if kind is Kind.RELATIONSHIP:
+        return found.is_node
+    return not found.is_node or bool(merged and found.labels and merged.isdisjoint(found.labels))
+
+
+def _is_repeatable(target: Expression, read: Expression, kinds: list[Kind]) -> bool:
     """Return True if ``target`` is cheap to evaluate again, and then gives the same element."""
-    are_lookups = (isinstance(it, Slot | Constant | Property | Subscript) for it in target.walk())
-    return all(are_lookups) and any_subject_of(read) not in slots_of(target)
+    if is_volatile(target) or any(nested_in([target])):
+        return False
+    return not any(
+        isinstance(part, Comprehension | Quantifier | Reduce) or _reads_element(part, read, kinds)
+        for part in target.walk()
+    )
+
+
+def _reads_element(part: Expression, read: Expression, kinds: list[Kind]) -> bool:
+    slot = any_subject_of(part)
+    return slot is not None and (slot == any_subject_of(read) or kinds[slot] in Kind.ELEMENT)
 
 
 def _may_change(key: str | None, read: Expression) -> bool:
@@ -129,9 +175,7 @@ def _operands(call: CallProcedure, read: Expression, kinds: list[Kind]) -> list[
         return []
 
     def blanked(part: Expression) -> Expression:
-        slot = cast("int", any_subject_of(part))
-        is_stored = slot == any_subject_of(read) or kinds[slot] in Kind.ELEMENT
-        return Constant(None) if is_stored else part
+        return Constant(None) if _reads_element(part, read, kinds) else part
 
     arguments = with_reads(call.arguments, blanked, any_subject_of)
     slots = sorted(set[int]().union(*map(slots_of, arguments)))

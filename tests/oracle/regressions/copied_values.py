@@ -60,6 +60,12 @@ _COPIES: Final = {
         CALL apoc.do.when(«@ > 2¦@ > 2¦n:Again», 'SET a.seen = true, p.w = 1', 'SET p.w = 2',
         … {a: n, p: p}) YIELD value AS done ¤
     """),
+    "dynamic Cypher that links": lines("""
+        CALL apoc.do.when(@ < 3, 'MERGE (a)-[r:LINKS]->(p) SET «r = {v: 1}¦r.v = v¦p.v = v»', '',
+        … {a: n, p: «p¦coalesce(p, n)», v: @, data: row.data}) YIELD value AS done ¤
+        CALL apoc.do.when(@ < 3, 'MERGE (q:«Log {id: key})¦Page {id: -key}) ON CREATE» SET q.v = v
+        … MERGE (a)-[:LINKS]->(q)', '', {a: n, key: key, v: @}) YIELD value AS done ¤
+    """),
 }
 """``@`` stands for a read of the called node."""
 

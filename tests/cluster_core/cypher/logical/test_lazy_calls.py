@@ -112,6 +112,7 @@ async def test_after_unwind_only_a_pattern_sees_later_calls(server, clauses, exp
                     "YIELD value AS x"
                     for text in (
                         "MATCH (a:T {k: k}) SET a = {k: k, v: v}",
+                        "MATCH (a:T {k: k}) MERGE (a)-[:R]->(:P {v: v}) ON CREATE SET a.v = v",
                         "WITH k, v MATCH (t:T {k: k}) SET t.v = v",
                     )
                 ),
@@ -187,6 +188,8 @@ async def test_after_a_pattern_a_row_sees_its_own_call_until_a_write(server, cla
         "{p: p, row: row, v: n.v}) YIELD value AS q",
         "CALL apoc.cypher.doIt('SET q.v = v', {q: CASE WHEN n.v = i THEN p END, v: n.v}) "
         "YIELD value AS q",
+        "CALL apoc.cypher.doIt('SET q.v = v', {q: CASE WHEN rand() < 2 THEN p END, v: n.v}) "
+        "YIELD value AS q",
         "WITH *, [n, p] AS both CALL apoc.cypher.doIt('SET p.v = v', {p: both[1], v: n.v}) "
         "YIELD value AS q",
         "CALL apoc.create.removeProperties(p, ['v']) YIELD node AS q SET p.v = n.v",
@@ -201,6 +204,35 @@ async def test_after_a_pattern_a_row_copies_its_own_call_to_another_node(server,
     graph = "CREATE (:P {i: i}) WITH count(*) AS nodes"
     statement = f"{graph} {call} UNWIND [i] AS j MATCH (p:P {{i: j}}) {clause}"
     assert await column(server, f"{statement} {AFTERWARDS} (p:P) RETURN p.v") == [1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("update", "target"),
+    [
+        ("MERGE (n)-[r:L]->(p) SET r = {since: 1}", "p"),
+        ("MERGE (n)-[r:L]->(p) ON CREATE SET r = {since: 1}", "p"),
+        ("MERGE (n)-[r:L]->(p) SET r.new = true, r[$key] = 1", "p"),
+        ("MERGE (n)-[:L]->(p) SET p.new = false", "p"),
+        ("WITH n, p MERGE (n)-[:L]->(p) SET p.new = false", "p"),
+        ("MERGE (n)-[:L]->(p) MERGE (l:Log {i: p.i}) SET l = {i: p.i}", "p"),
+        ("MERGE (n)-[:L]->(p) MERGE (t:T {k: -p.i}) ON CREATE SET t.new = true", "p"),
+        ("MERGE (t:T {k: -p.i}) ON CREATE SET t.new = true MERGE (t)<-[:M]-(n)-[:L]->(p)", "p"),
+        ("MERGE (n)-[:L]->(p) SET p += data", "coalesce(p, n)"),
+        ("MERGE (n)-[:L]->(p) SET p += data", "CASE WHEN row.key IS NULL THEN n ELSE p END"),
+        ("MERGE (n)-[:L]->(p) SET p += data", "head([p, n])"),
+    ],
+)
+async def test_a_loader_links_its_new_nodes_while_it_updates_other_elements(server, update, target):
+    dynamic = """CALL apoc.cypher.doIt('MERGE (n:T {k: $i % 2}) ON CREATE SET n.new = true
+        ON MATCH SET n.new = false RETURN n', {i: i}) YIELD value AS own WITH i, own.n AS n"""
+    for call in (LITERAL, dynamic):
+        statement = f"""CREATE (:P {{i: i}}) WITH count(*) AS nodes UNWIND [1, 2, 3] AS i {call}
+            UNWIND [{{i: i, key: 'w', data: {{w: i}}}}] AS row
+            MATCH (p:P|T {{i: row.i}})
+            CALL apoc.do.when(n.new, '{update}', '',
+                {{n: n, p: {target}, key: row.key, data: row.data}}) YIELD value
+            {AFTERWARDS} ()-[:L]->(p) RETURN p.i"""
+        assert await column(server, statement) == [1, 2], call
 
 
 @pytest.mark.parametrize(
