@@ -33,7 +33,7 @@ class Found(NamedTuple):
 
     is_node: bool
     labels: frozenset[str]
-    is_set_from_data: bool
+    is_set_from_data: bool = False
     """It gets a map that is no literal."""
 
 

@@ -75,7 +75,7 @@ from cluster_core.cypher.logical.early_reads import (
 )
 from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
-from cluster_core.cypher.logical.write_targets import merged_labels, write_targets
+from cluster_core.cypher.logical.write_targets import write_targets
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
 from cluster_core.cypher.values import Kind
@@ -340,16 +340,16 @@ class _Rewriter:
         if not (_has_pattern_after_unwind(clauses) and _is_bound_in_loop(clauses, size, read)):
             return read
         slot, targets = cast("int", any_subject_of(read)), list[Expression]()
-        merged = merged_labels(chain.from_iterable(map(_calls_in, clauses[:size])))
+        calls = [call for clause in clauses[:size] for call in _calls_in(clause)]
         for clause in clauses[size:]:
             found = write_targets(
-                clause, read, self.info.kinds, merged, lambda it: self._change([it], read)
+                clause, read, self.info.kinds, calls, lambda it: self._change([it], read)
             )
             if found is None or Slot(slot) in found or (found and isinstance(read, Frozen)):
                 return read
             targets += found
         early = reads.from_copy(read, slot)
-        if not (targets or _calls_in(clauses[-1])):
+        if isinstance(read, Frozen) or not (targets or any(map(_calls_in, clauses[size:]))):
             return early
         tests: list[Expression] = [tree.Binary("=", target, Slot(slot)) for target in targets]
         is_unchanged = same_value(read, final.from_copy(read, slot))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -16,6 +16,7 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.dynamic_updates import LABEL, Found, dynamic_updates
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
+from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import effects_of, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
@@ -32,7 +33,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["merged_labels", "write_targets"]
+__all__ = ["write_targets"]
 
 _CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
 
@@ -41,14 +42,14 @@ def write_targets(
     clause: Clause,
     read: Expression,
     kinds: list[Kind],
-    merged: frozenset[str],
+    earlier: list[CallProcedure],
     changes_read: Callable[[Clause], bool],
 ) -> list[Expression] | None:
     """Return expressions for those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
-    ``merged`` is :func:`merged_labels` of the calls whose work ``read`` may see.
+    ``earlier`` has the calls that run for all rows before the clause.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
@@ -56,7 +57,7 @@ def write_targets(
     found: list[Expression] = []
     for part in parts:
         if isinstance(part, CallProcedure) and changes_read(part):
-            targets = _targets_of_call(part, read, kinds, merged)
+            targets = _targets_of_call(part, read, kinds, earlier)
         else:
             targets = [it.subject for it in _changes(part) if changes_read(Update([it]))]
         if targets is None:
@@ -68,20 +69,6 @@ def write_targets(
     return found
 
 
-def merged_labels(calls: Iterable[CallProcedure]) -> frozenset[str]:
-    """Return the labels by which the calls find the nodes that they update, or none if unknown."""
-    sought: list[frozenset[str]] = []
-    for call in calls:
-        if all(own := effects_of(call).sought):
-            sought += own
-            continue
-        for _, subject in dynamic_updates(call):
-            if not isinstance(subject, Found):
-                return frozenset()
-            sought += [subject.labels] if subject.is_node else []
-    return frozenset[str]().union(*sought) if all(sought) else frozenset()
-
-
 def _changes(clause: Clause) -> list[Change]:
     """Return the updates that may reach an element which existed before."""
     if isinstance(clause, Merge):
@@ -91,7 +78,7 @@ def _changes(clause: Clause) -> list[Change]:
 
 
 def _targets_of_call(
-    call: CallProcedure, read: Expression, kinds: list[Kind], merged: frozenset[str]
+    call: CallProcedure, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
 ) -> list[Expression] | None:
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
@@ -102,24 +89,43 @@ def _targets_of_call(
         if not _may_change(key, read):
             continue
         if isinstance(subject, Found) and (
-            _is_other(subject, kinds[cast("int", any_subject_of(read))], merged)
-            or (has_read and subject.is_set_from_data)  # taken for another element too
+            _is_other(subject, read, kinds, earlier) or (has_read and subject.is_set_from_data)
         ):
-            continue
+            continue  # a guess: if it is wrong, the caller notices that the value has changed
         if not (isinstance(subject, Expression) and _is_repeatable(subject, read, kinds)):
             return _operands(call, read, kinds) if has_read else None
         targets += [] if subject in targets else [subject]
     return targets
 
 
-def _is_other(found: Found, kind: Kind, merged: frozenset[str]) -> bool:
-    """Return True if it is taken for another element than one of that kind from the calls.
+def _is_other(
+    found: Found, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
+) -> bool:
+    """Return True if it is taken for another element than the subject of ``read``.
 
-    An untyped value counts as a node, and nodes that are found by different labels as different.
+    That subject is taken for one that the earlier calls update, and nodes that are found by
+    different labels for different nodes.
     """
-    if kind is Kind.RELATIONSHIP:
+    if isinstance(read, Frozen):  # elements compare by id, so a wrong guess would go unnoticed
+        return False
+    updated = [it for call in earlier for it in _updated_by(call, read)]
+    labels = [it.labels for it in updated if it.is_node]
+    kind = kinds[cast("int", any_subject_of(read))]
+    if kind is Kind.RELATIONSHIP or (kind is not Kind.NODE and updated and not labels):
         return found.is_node
-    return not found.is_node or bool(merged and found.labels and merged.isdisjoint(found.labels))
+    if not found.is_node:
+        return True
+    return bool(found.labels and labels) and all(it and not it & found.labels for it in labels)
+
+
+def _updated_by(call: CallProcedure, read: Expression) -> Iterator[Found]:
+    """Yield what a call finds, and may update so that ``read`` changes."""
+    if all(merged := effects_of(call).sought):
+        yield from (Found(True, labels) for labels in merged)
+        return
+    for key, subject in dynamic_updates(call):
+        if _may_change(key, read):
+            yield subject if isinstance(subject, Found) else Found(True, frozenset())
 
 
 def _is_repeatable(target: Expression, read: Expression, kinds: list[Kind]) -> bool:

@@ -236,6 +236,42 @@ async def test_a_loader_links_its_new_nodes_while_it_updates_other_elements(serv
 
 
 @pytest.mark.parametrize(
+    ("start", "pattern"),
+    [
+        (
+            "MATCH (e:P {i: i}) CALL apoc.merge.node(['T'], {k: i}, {}, {v: 0}) YIELD node",
+            "(x:P {i: i})",
+        ),
+        (
+            "CALL apoc.cypher.doIt('CREATE (:T)-[r:R {i: i}]->(:T) RETURN r', {i: i}) "
+            "YIELD value AS own WITH i, own.r AS e",
+            "()-[x:R {i: i}]->()",
+        ),
+        (
+            "CALL apoc.cypher.doIt('MERGE (n:T {i: i}) MERGE (l:Log) SET l.v = i RETURN n', "
+            "{i: i}) YIELD value AS own WITH i, own.n AS e",
+            "(x:T {i: i})",
+        ),
+    ],
+)
+async def test_a_row_sees_its_update_of_an_element_that_seemed_another(server, start, pattern):
+    statement = f"""UNWIND [1, 2, 3] AS i {start} UNWIND [0] AS k MATCH (:T {{k: k}})
+        CALL apoc.cypher.doIt('MATCH {pattern} SET x.v = i RETURN 1', {{i: i}}) YIELD value"""
+    for read in ("e.v", "properties(e).v"):
+        await column(server, "CREATE (:P {i: i}) MERGE (:T {k: 0}) RETURN i")
+        assert sorted(await rows_of(server, f"{statement} RETURN {read}")) == [[1], [2], [3]]
+
+
+async def test_no_row_undoes_a_later_call_on_an_untyped_relationship(server):
+    statement = f"""CALL apoc.cypher.doIt('MERGE (t:T) MERGE (t)-[r:R {{k: $i % 2}}]->(t)
+        SET r.v = $i RETURN r', {{i: i}}) YIELD value AS own WITH i, own.r AS r
+        UNWIND [{{k: i % 2}}] AS row MATCH (:T)
+        CALL apoc.cypher.doIt('MATCH ()-[e:R {{k: k}}]->() SET e.v = v', {{k: row.k, v: r.v}})
+        YIELD value {AFTERWARDS} ()-[r]->() RETURN r.v"""
+    assert await column(server, statement) == [2, 3]
+
+
+@pytest.mark.parametrize(
     "merge",
     [
         "{i: j}) ON CREATE SET p += properties(n)",
