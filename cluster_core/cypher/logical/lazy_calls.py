@@ -340,7 +340,8 @@ class _Rewriter:
         if not (_has_pattern_after_unwind(clauses) and _is_bound_in_loop(clauses, size, read)):
             return read
         slot, targets = cast("int", any_subject_of(read)), list[Expression]()
-        calls = [call for clause in clauses[:size] for call in _calls_in(clause)]
+        is_from_loop = any(slot in slots_bound(clause) for clause in clauses[:size])
+        calls = [call for it in clauses[:size] for call in _calls_in(it)] if is_from_loop else []
         for clause in clauses[size:]:
             found = write_targets(
                 clause, read, self.info.kinds, calls, lambda it: self._change([it], read)
@@ -349,7 +350,7 @@ class _Rewriter:
                 return read
             targets += found
         early = reads.from_copy(read, slot)
-        if isinstance(read, Frozen) or not (targets or any(map(_calls_in, clauses[size:]))):
+        if not (targets or _calls_in(clauses[-1])):
             return early
         tests: list[Expression] = [tree.Binary("=", target, Slot(slot)) for target in targets]
         is_unchanged = same_value(read, final.from_copy(read, slot))

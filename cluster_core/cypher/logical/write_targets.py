@@ -16,7 +16,6 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.dynamic_updates import LABEL, Found, dynamic_updates
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
-from cluster_core.cypher.logical.operators import Frozen
 from cluster_core.cypher.logical.procedure_effects import effects_of, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
@@ -36,6 +35,8 @@ from cluster_core.cypher.values import Kind
 __all__ = ["write_targets"]
 
 _CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
+_OTHER: Final = Constant(None)
+"""A target that is only guessed not to be the subject of the read, which must still be checked."""
 
 
 def write_targets(
@@ -49,7 +50,7 @@ def write_targets(
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
-    ``earlier`` has the calls that run for all rows before the clause.
+    ``earlier`` has the calls before the clause from which the subject of ``read`` may come.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
@@ -91,10 +92,12 @@ def _targets_of_call(
         if isinstance(subject, Found) and (
             _is_other(subject, read, kinds, earlier) or (has_read and subject.is_set_from_data)
         ):
-            continue  # a guess: if it is wrong, the caller notices that the value has changed
-        if not (isinstance(subject, Expression) and _is_repeatable(subject, read, kinds)):
+            target: Expression = _OTHER
+        elif isinstance(subject, Expression) and _is_repeatable(subject, read, kinds):
+            target = subject
+        else:
             return _operands(call, read, kinds) if has_read else None
-        targets += [] if subject in targets else [subject]
+        targets += [] if target in targets else [target]
     return targets
 
 
@@ -106,8 +109,6 @@ def _is_other(
     That subject is taken for one that the earlier calls update, and nodes that are found by
     different labels for different nodes.
     """
-    if isinstance(read, Frozen):  # elements compare by id, so a wrong guess would go unnoticed
-        return False
     updated = [it for call in earlier for it in _updated_by(call, read)]
     labels = [it.labels for it in updated if it.is_node]
     kind = kinds[cast("int", any_subject_of(read))]
@@ -159,6 +160,8 @@ def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set
     Outside the write, only a variable from before the clause can, whose own are ``inner``. Another
     expression might fail for a row for which the write does not run.
     """
+    if target is _OTHER:
+        return True
     if is_volatile(target) or read in target.walk():
         return False
     return _evaluates(write, read) or (isinstance(target, Slot) and target.index not in inner)

@@ -262,6 +262,23 @@ async def test_a_row_sees_its_update_of_an_element_that_seemed_another(server, s
         assert sorted(await rows_of(server, f"{statement} RETURN {read}")) == [[1], [2], [3]]
 
 
+async def test_a_row_sees_an_update_that_changes_only_the_type(server):
+    await column(server, "CREATE (:P {i: i, v: 1}) MERGE (:T {k: 0}) RETURN i")
+    statement = """UNWIND [1, 2] AS i MATCH (e:P {i: i})
+        CALL apoc.merge.node(['T'], {k: i}, {}, {v: 0}) YIELD node UNWIND [0] AS k MATCH (:T {k: k})
+        CALL apoc.cypher.doIt('MATCH (x:P {i: i}) SET x.v = 1.0 RETURN 1', {i: i}) YIELD value
+        RETURN e.v / 2"""
+    assert await rows_of(server, statement) == [[0.5], [0.5]]
+
+
+async def test_an_unrelated_call_does_not_make_a_row_read_its_deleted_node(server):
+    statement = """CALL apoc.cypher.doIt('OPTIONAL MATCH (old:T {k: i % 2}) DELETE old
+        CREATE (n:T {k: i % 2, v: i}) RETURN n', {i: i}) YIELD value WITH value.n AS n
+        UNWIND [0] AS k MATCH (:T {k: k}) CALL apoc.merge.node(['Log'], {k: k}) YIELD node
+        RETURN n.v"""
+    assert await column(server, statement) == [1, 2, 3]
+
+
 async def test_no_row_undoes_a_later_call_on_an_untyped_relationship(server):
     statement = f"""CALL apoc.cypher.doIt('MERGE (t:T) MERGE (t)-[r:R {{k: $i % 2}}]->(t)
         SET r.v = $i RETURN r', {{i: i}}) YIELD value AS own WITH i, own.r AS r
