@@ -53,7 +53,7 @@ class _Write(NamedTuple):
     name: str | None
     """That of its subject, or None for one that the statement computes."""
     found: Found | None
-    """What a pattern binds to that name, if the element can have existed before."""
+    """The element that a pattern binds to that name, unless it is new."""
     hides_parameter: bool
     """A parameter of that name may be out of scope at the pattern."""
 

@@ -101,14 +101,15 @@ class EarlyReads:
         self.values.append((slot := self._info.slot(kind(value, self._info)), value))
         return Slot(slot, start=value.start)
 
-    def from_copy(self, read: Expression, slot: int) -> Expression:
-        """Return ``read`` with an early copy as its subject, so that it fails only where it is.
-
-        A map is not copied. So no read gives a copy, to which a later clause might write.
-        """
+    def copy_of(self, slot: int) -> Slot:
+        """A map is not copied. So no read gives a copy, to which a later clause might write."""
         frozen = Frozen(Slot(slot), is_deep=False)
         known = (Slot(own) for own, value in self.values if value == frozen)
-        copy = next(known, None) or self.add(frozen)
+        return next(known, None) or self.add(frozen)
+
+    def from_copy(self, read: Expression, slot: int) -> Expression:
+        """Return ``read`` with an early copy as its subject, so that it fails only where it is."""
+        copy = self.copy_of(slot)
         return read.rebuilt(lambda part: copy if part == Slot(slot) else part)
 
     def split(self, projection: Projection, moves: Callable[[Expression], bool]) -> Projection:

@@ -45,6 +45,7 @@ __all__ = [
     "Prefilter",
     "Projection",
     "Query",
+    "Unchanged",
     "Unwind",
 ]
 
@@ -67,6 +68,16 @@ class Frozen(Expression):
     value: Expression
     is_deep: bool = True
     """The elements in lists, maps and paths are copied too."""
+
+
+@dataclass(slots=True)
+class Unchanged(Expression):
+    """True only if ``value`` has had no write since ``copy`` was made, even of an equal value."""
+
+    PARTS = ("value", "copy")
+    value: Expression
+    copy: Expression
+    """A ``Frozen`` value."""
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -32,7 +32,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["write_targets"]
+__all__ = ["updated_by", "write_targets"]
 
 _CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
 _OTHER: Final = Constant(None)
@@ -43,14 +43,14 @@ def write_targets(
     clause: Clause,
     read: Expression,
     kinds: list[Kind],
-    earlier: list[CallProcedure],
+    updated: list[Found],
     changes_read: Callable[[Clause], bool],
 ) -> list[Expression] | None:
     """Return expressions for those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
-    ``earlier`` has the calls before the clause from which the subject of ``read`` may come.
+    ``updated`` describes what the calls update that run for all rows before the clause.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
@@ -58,7 +58,7 @@ def write_targets(
     found: list[Expression] = []
     for part in parts:
         if isinstance(part, CallProcedure) and changes_read(part):
-            targets = _targets_of_call(part, read, kinds, earlier)
+            targets = _targets_of_call(part, read, kinds, updated)
         else:
             targets = [it.subject for it in _changes(part) if changes_read(Update([it]))]
         if targets is None:
@@ -70,6 +70,22 @@ def write_targets(
     return found
 
 
+def updated_by(
+    call: CallProcedure, read: Expression, labels: Mapping[int, frozenset[str]]
+) -> Iterator[Found]:
+    """Yield what a call may update so that ``read`` changes. ``labels`` has those of some slots."""
+    slot = cast("int", any_subject_of(read))
+    if slot in labels and updates_first_argument(call) and call.arguments[0] == Slot(slot):
+        yield Found(True, labels[slot])
+    if all(merged := effects_of(call).sought):
+        yield from (Found(True, names) for names in merged)
+        return
+    for key, subject in dynamic_updates(call):
+        if _may_change(key, read):
+            known = labels.get(subject.index) if isinstance(subject, Slot) else None
+            yield subject if isinstance(subject, Found) else Found(True, known or frozenset())
+
+
 def _changes(clause: Clause) -> list[Change]:
     """Return the updates that may reach an element which existed before."""
     if isinstance(clause, Merge):
@@ -79,7 +95,7 @@ def _changes(clause: Clause) -> list[Change]:
 
 
 def _targets_of_call(
-    call: CallProcedure, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
+    call: CallProcedure, read: Expression, kinds: list[Kind], updated: list[Found]
 ) -> list[Expression] | None:
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
@@ -90,7 +106,7 @@ def _targets_of_call(
         if not _may_change(key, read):
             continue
         if isinstance(subject, Found) and (
-            _is_other(subject, read, kinds, earlier) or (has_read and subject.is_set_from_data)
+            _is_other(subject, read, kinds, updated) or (has_read and subject.is_set_from_data)
         ):
             target: Expression = _OTHER
         elif isinstance(subject, Expression) and _is_repeatable(subject, read, kinds):
@@ -101,15 +117,12 @@ def _targets_of_call(
     return targets
 
 
-def _is_other(
-    found: Found, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
-) -> bool:
+def _is_other(found: Found, read: Expression, kinds: list[Kind], updated: list[Found]) -> bool:
     """Return True if it is taken for another element than the subject of ``read``.
 
     That subject is taken for one that the earlier calls update, and nodes that are found by
     different labels for different nodes.
     """
-    updated = [it for call in earlier for it in _updated_by(call, read)]
     labels = [it.labels for it in updated if it.is_node]
     kind = kinds[cast("int", any_subject_of(read))]
     if kind is Kind.RELATIONSHIP or (kind is not Kind.NODE and updated and not labels):
@@ -117,16 +130,6 @@ def _is_other(
     if not found.is_node:
         return True
     return bool(found.labels and labels) and all(it and not it & found.labels for it in labels)
-
-
-def _updated_by(call: CallProcedure, read: Expression) -> Iterator[Found]:
-    """Yield what a call finds, and may update so that ``read`` changes."""
-    if all(merged := effects_of(call).sought):
-        yield from (Found(True, labels) for labels in merged)
-        return
-    for key, subject in dynamic_updates(call):
-        if _may_change(key, read):
-            yield subject if isinstance(subject, Found) else Found(True, frozenset())
 
 
 def _is_repeatable(target: Expression, read: Expression, kinds: list[Kind]) -> bool:

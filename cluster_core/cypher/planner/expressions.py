@@ -13,7 +13,7 @@ from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
-from cluster_core.cypher.logical.operators import Frozen, PartPositions, Prefilter
+from cluster_core.cypher.logical.operators import Frozen, PartPositions, Prefilter, Unchanged
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
@@ -56,13 +56,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return BatchedFunction(call.procedure, arguments, expression.start)
         case Nested():
             return builder.statement.nested(expression, builder)
-        case Frozen(value, is_deep):
-            return evaluators.ElementCopies(evaluator_of(value, builder), is_deep)
-        case PartPositions(items, lists, are_unsorted):
-            sources = [source for listed in lists for source in _part_sources(listed, builder)]
-            return PositionsInParts(evaluator_of(items, builder), sources, are_unsorted)
-        case Prefilter(condition):
-            return evaluators.Tolerant(evaluator_of(condition, builder))
+        case Frozen() | Unchanged() | PartPositions() | Prefilter():
+            return _internal(expression, builder)
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
             return _loop(expression, builder)
         case expressions.Case(subject) if subject is not None:
@@ -87,6 +82,24 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
         ):
             builder.statement.reads_unnamed = True
     return _composed(expression, parts, builder)
+
+
+def _internal(
+    expression: Frozen | Unchanged | PartPositions | Prefilter, builder: PlanBuilder
+) -> Evaluator:
+    """These have no syntax: only the planner makes them."""
+    match expression:
+        case Frozen(value, is_deep):
+            return evaluators.ElementCopies(evaluator_of(value, builder), is_deep)
+        case Unchanged(value, earlier):
+            return evaluators.ChangeTest(
+                evaluator_of(value, builder), evaluator_of(earlier, builder)
+            )
+        case PartPositions(items, lists, are_unsorted):
+            sources = [source for listed in lists for source in _part_sources(listed, builder)]
+            return PositionsInParts(evaluator_of(items, builder), sources, are_unsorted)
+        case Prefilter(condition):
+            return evaluators.Tolerant(evaluator_of(condition, builder))
 
 
 def _part_sources(parts: Expression, builder: PlanBuilder) -> list[PartSource]:

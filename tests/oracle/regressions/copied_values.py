@@ -21,7 +21,10 @@ _KEYS: Final = ([1, 2, 1, 3, 2, 1], [1, 2, 3, 1, 2, 3], [1, 2, 1, 2, 1, 2])
 """No key repeats in the next row. Neo4j's ``UNWIND`` reads that row ahead, and a release that runs
 all calls first would then agree by accident.
 """
-_DATA: Final = ("UNWIND range(100, 105) AS id CREATE (:Page {id: id, v: -1, w: 0})",)
+_DATA: Final = (
+    "UNWIND range(100, 105) AS id CREATE (:Page {id: id, v: -1, w: 0})",
+    "UNWIND range(1, 3) AS id CREATE (:Source {id: id, v: -1})",
+)
 _GRAPHS: Final = (
     Graph(_DATA),
     Graph(_DATA, ("CREATE CONSTRAINT page_id FOR (n:Page) REQUIRE n.id IS UNIQUE",)),
@@ -30,6 +33,9 @@ _CALLS: Final = lines("""
     CALL apoc.merge.node(['Page'], {id: row.id}, {v: row.at}, {v: row.at}) YIELD node AS n
     CALL apoc.cypher.«doIt¦runWrite»('MERGE (p:Page {id: $row.id}) ON MATCH SET p:Again
     … SET p.v = $row.at RETURN p', {row: row}) YIELD value WITH row, value.p AS n
+    MATCH (n:Source {id: row.id}) CALL apoc.cypher.doIt('MERGE (:Page {id: row.id})
+    … «MERGE (s:Source {id: row.id}) SET s¦SET n».v = row.at RETURN 1', {n: n, row: row})
+    … YIELD value WITH row, n
 """)
 _LINKS: Final = "UNWIND row.links AS key MATCH (p:Page {id: key})"
 _COPIES: Final = {
@@ -59,6 +65,11 @@ _COPIES: Final = {
         … {p: p, data: row.data, row: row}) YIELD value AS done ¤
         CALL apoc.do.when(«@ > 2¦@ > 2¦n:Again», 'SET a.seen = true, p.w = 1', 'SET p.w = 2',
         … {a: n, p: p}) YIELD value AS done ¤
+    """),
+    "a clause after another call": lines("""
+        CALL apoc.cypher.doIt('MERGE (q:Log {key: key}) SET «q.v = 1¦q += data» RETURN 1',
+        … {key: key, data: row.data}) YIELD value AS done «RETURN row.at, @¦RETURN n¦SET p.w = @»
+        CALL apoc.merge.relationship(p, 'SEEN', {}, {}, p, {v: 1}) YIELD rel RETURN row.at, «@¦n»
     """),
     "dynamic Cypher that links": lines("""
         CALL apoc.do.when(@ < 3, 'MERGE (a)-[r:LINKS]->(p) SET «r = {v: 1}¦r.v = v¦p.v = v»', '',

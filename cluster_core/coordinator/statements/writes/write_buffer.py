@@ -313,7 +313,7 @@ class WriteBuffer:
         updated = current.union(add).difference(remove)
         labels = self._checked_labels(tuple(updated))
         self._touch(node)
-        node.labels = labels
+        node.labels = (*labels,)  # a new tuple, by which ``ChangeTest`` notices the write
         if not is_new(node):
             self._assigned_labels.update(add, remove)
         self.operations.labels_added += len(updated - current)

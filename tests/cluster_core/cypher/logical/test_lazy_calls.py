@@ -262,6 +262,67 @@ async def test_a_row_sees_its_update_of_an_element_that_seemed_another(server, s
         assert sorted(await rows_of(server, f"{statement} RETURN {read}")) == [[1], [2], [3]]
 
 
+@pytest.mark.parametrize(
+    "start",
+    [
+        "MATCH (e:P {i: i % 2}) CALL apoc.cypher.doIt('MATCH (x:P {i: i % 2}) SET x.v = i "
+        "RETURN 1', {i: i}) YIELD value AS own",
+        "MATCH (e:P {i: i % 2}) CALL apoc.cypher.doIt('SET e.v = i RETURN 1', {e: e, i: i}) "
+        "YIELD value AS own",
+        "MATCH (:P {i: i % 2})-[e]->() CALL apoc.cypher.doIt('SET e.v = i RETURN 1', {e: e, i: i}) "
+        "YIELD value AS own",
+        "CALL apoc.cypher.doIt('MATCH (x:P {i: i % 2}) SET x.v = i RETURN x', {i: i}) "
+        "YIELD value AS own WITH i, own.x AS e",
+    ],
+)
+@pytest.mark.parametrize(
+    "later",
+    [
+        "apoc.cypher.doIt('MERGE (l:Log {k: k}) SET l.v = 9 RETURN 1', {k: k}) YIELD value",
+        "apoc.cypher.doIt('MATCH (l) WHERE l:T SET l += m RETURN 1', {m: {v: 9}}) YIELD value",
+        "apoc.merge.relationship(t, 'L', {}, {}, t, {v: 9}) YIELD rel",
+    ],
+)
+async def test_a_later_call_on_other_elements_leaves_a_row_its_own_value(server, start, later):
+    statement = f"UNWIND [1, 2, 3] AS i {start} UNWIND [0] AS k MATCH (t:T {{k: k}}) CALL {later}"
+    await column(server, "MERGE (t:T {k: 0}) CREATE (:P {i: i - 1})-[:R]->(t) RETURN i")
+    assert sorted(await rows_of(server, f"{statement} RETURN e.v")) == [[1], [2], [3]]
+    elements = await rows_of(server, f"{statement} RETURN e")
+    assert sorted(element.properties["v"] for (element,) in elements) == [1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "apoc.cypher.doIt('SET e.v = i RETURN 1', {e: e, i: i}) YIELD value AS own",
+        "apoc.create.setProperty(e, 'v', i) YIELD node AS own",
+    ],
+)
+async def test_a_loader_decides_by_the_own_value_of_a_node_that_it_has_matched(server, call):
+    statement = f"""CREATE (:P {{i: i - 1}}) WITH count(*) AS nodes UNWIND [1, 2, 3] AS i
+        MATCH (e:P {{i: i % 2}}) CALL {call} UNWIND [2] AS k MATCH (p:P {{i: k}}) WHERE p.v IS NULL
+        CALL apoc.do.when(e.v < 3, 'MERGE (l:Log {{i: i}}) SET l.v = 1 MERGE (e)-[:R]->(l)', '',
+            {{e: e, i: i}}) YIELD value {AFTERWARDS} (l:Log) RETURN l.i"""
+    assert await column(server, statement) == [1, 2]
+
+
+async def test_a_returned_node_lacks_the_label_that_a_later_row_has_added(server):
+    statement = """UNWIND [1, 2, 3] AS i
+        CALL apoc.cypher.doIt('MERGE (n:T {k: i % 2}) ON MATCH SET n:Seen RETURN n', {i: i})
+        YIELD value AS own WITH i, own.n AS n UNWIND [0] AS k MATCH (:T {k: k})
+        CALL apoc.cypher.doIt('MERGE (l:Log) SET l:Seen RETURN 1', {}) YIELD value RETURN n"""
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    nodes = await rows_of(server, statement)
+    assert sorted("Seen" in node.labels for (node,) in nodes) == [False, False, True]
+
+
+async def test_a_row_sees_a_label_that_a_later_row_has_added_too(server):
+    statement = """CALL apoc.cypher.doIt('MERGE (n:T {k: i % 2}) ON MATCH SET n:Seen RETURN n',
+        {i: i}) YIELD value AS own WITH i, own.n AS n UNWIND [0] AS k MATCH (:T {k: k})
+        CALL apoc.create.addLabels(elementId(n), ['Seen']) YIELD node RETURN n:Seen"""
+    assert await column(server, statement) == [True] * 3
+
+
 async def test_a_row_sees_an_update_that_changes_only_the_type(server):
     await column(server, "CREATE (:P {i: i, v: 1}) MERGE (:T {k: 0}) RETURN i")
     statement = """UNWIND [1, 2] AS i MATCH (e:P {i: i})
@@ -271,11 +332,12 @@ async def test_a_row_sees_an_update_that_changes_only_the_type(server):
     assert await rows_of(server, statement) == [[0.5], [0.5]]
 
 
-async def test_an_unrelated_call_does_not_make_a_row_read_its_deleted_node(server):
-    statement = """CALL apoc.cypher.doIt('OPTIONAL MATCH (old:T {k: i % 2}) DELETE old
-        CREATE (n:T {k: i % 2, v: i}) RETURN n', {i: i}) YIELD value WITH value.n AS n
-        UNWIND [0] AS k MATCH (:T {k: k}) CALL apoc.merge.node(['Log'], {k: k}) YIELD node
-        RETURN n.v"""
+@pytest.mark.parametrize("updates", ["", ", {}, {v: 9}"])
+async def test_an_unrelated_call_does_not_make_a_row_read_its_deleted_node(server, updates):
+    statement = f"""CALL apoc.cypher.doIt('OPTIONAL MATCH (old:T {{k: i % 2}}) DELETE old
+        CREATE (n:T {{k: i % 2, v: i}}) RETURN n', {{i: i}}) YIELD value WITH value.n AS n
+        UNWIND [0] AS k MATCH (:T {{k: k}}) CALL apoc.merge.node(['Log'], {{k: k}}{updates})
+        YIELD node RETURN n.v"""
     assert await column(server, statement) == [1, 2, 3]
 
 
