@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster_core.common.cypher_names import backticked, backticked_if_needed
 from cluster_core.cypher.binder.bound_tree import Link, Nested
-from cluster_core.cypher.logical.operators import Frozen, Prefilter, Unchanged
+from cluster_core.cypher.logical.operators import Frozen, Labelled, Prefilter, Unchanged
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expression_parser import precedence
 from cluster_core.cypher.parser.expressions import Expression, Labels
@@ -160,8 +160,8 @@ class ExplainFormatter:
                 return self._nested(expression)
             case Frozen(value):
                 return f"frozen({self.of(value)})"
-            case Unchanged(value):
-                return f"unchanged({self.of(value)})"
+            case Unchanged(value) | Labelled(value):
+                return f"{type(expression).__name__.lower()}({self.of(value)})"
             case Prefilter(condition):
                 return f"prefilter({self.of(condition)})"
         return "…"

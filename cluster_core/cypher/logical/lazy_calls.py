@@ -75,7 +75,7 @@ from cluster_core.cypher.logical.early_reads import (
 )
 from cluster_core.cypher.logical.operators import Frozen, Unchanged
 from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
-from cluster_core.cypher.logical.write_targets import updated_by, write_targets
+from cluster_core.cypher.logical.write_targets import write_targets
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
 from cluster_core.cypher.values import Kind
@@ -90,18 +90,15 @@ def make_calls_lazy(query: Query, info: StatementInfo) -> None:
     """Rewrite a statement and its subqueries in place."""
     if query.writes and any(procedure.writes for procedure in info.procedures):
         clauses = operators_of(query)
-        parts = [*chain.from_iterable(map(parts_of, clauses))]
+        parts = chain.from_iterable(map(parts_of, clauses))
         deletes = _effects(clauses).deletes or any(isinstance(part, Delete) for part in parts)
-        labels = dict(chain.from_iterable(map(_labelled_nodes, parts)))
-        _Rewriter(info, Dependencies(query, info), labels, deletes).rewrite_statement(query)
+        _Rewriter(info, Dependencies(query, info), deletes).rewrite_statement(query)
 
 
 @dataclass(frozen=True, slots=True)
 class _Rewriter:
     info: StatementInfo
     dependencies: Dependencies
-    labels: dict[int, frozenset[str]]
-    """The labels by which the statement finds its nodes, by slot."""
     deletes: bool
     """The statement may delete an element, so an early read of it could fail."""
     may_choose: bool = True
@@ -343,28 +340,27 @@ class _Rewriter:
             return reads.add(read)
         if not (_has_pattern_after_unwind(clauses) and _is_bound_in_loop(clauses, size, read)):
             return read
-        slot, targets, are_known = cast("int", any_subject_of(read)), list[Expression](), True
-        calls = [call for clause in clauses[:size] for call in _calls_in(clause)]
-        updated = [it for call in calls for it in updated_by(call, read, self.labels)]
-        for clause in clauses[size:]:
-            found = write_targets(
-                clause, read, self.info.kinds, updated, lambda it: self._change([it], read)
-            )
-            if (found is None and clause is clauses[-1]) or Slot(slot) in (found or ()):
-                return read
-            are_known &= found is not None
-            targets += found or ()
+        slot = cast("int", any_subject_of(read))
+        is_from_loop = any(slot in slots_bound(clause) for clause in clauses[:size])
+        calls = [call for it in clauses[:size] for call in _calls_in(it)] if is_from_loop else []
+        *before, own = (
+            write_targets(clause, read, self.info.kinds, calls, lambda it: self._change([it], read))
+            for clause in clauses[size:]
+        )
+        targets = [target for found in before for target in found or ()]
+        if own is None or Slot(slot) in own + targets:
+            return read
         early = reads.from_copy(read, slot)
-        if are_known and not (targets or _calls_in(clauses[-1])):
+        if not (own or targets or None in before or _calls_in(clauses[-1])):
             return early
-        tests: list[Expression] = [tree.Binary("=", target, Slot(slot)) for target in targets]
-        results = [*[read] * len(tests), early]
-        tests.append(Unchanged(Slot(slot), final.copy_of(slot)))
-        if are_known and not isinstance(read, Frozen):  # elements compare by id
+        cases: list[tuple[Expression, Expression]]
+        cases = [(tree.Binary("=", target, Slot(slot)), read) for target in own]
+        cases.append((Unchanged(Slot(slot), final.copy_of(slot)), early))
+        if None not in before and not isinstance(read, Frozen):  # elements compare by id
             last = final.from_copy(read, slot)
-            tests += [same_value(early, last), same_value(read, last)]
-            results += [read, early]
-        return tree.Case(None, tests, results, read)
+            cases += [(tree.Binary("=", target, Slot(slot)), read) for target in targets]
+            cases += [(same_value(early, last), read), (same_value(read, last), early)]
+        return tree.Case(None, [test for test, _ in cases], [value for _, value in cases], read)
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:
         """A call streams its rows, unless it could write beneath an open scan."""
@@ -505,17 +501,8 @@ def _unrelated_nodes(clause: Clause, effects: Footprint) -> Iterator[int]:
     is_vague = ("node property", None) in effects.writes and effects.sought and all(effects.sought)
     if is_vague and isinstance(clause, Match | Merge):
         merged = frozenset[str]().union(*effects.sought)
-        yield from (slot for slot, names in _labelled_nodes(clause) if merged.isdisjoint(names))
-
-
-def _labelled_nodes(clause: Clause) -> Iterator[tuple[int, frozenset[str]]]:
-    """Yield the slots that a pattern or a merging call binds, with labels that it requires."""
-    if isinstance(clause, CallProcedure) and clause.procedure.name.startswith("apoc.merge.node"):
-        for labels in effects_of(clause).sought:
-            yield from ((slot, labels) for slot in slots_bound(clause))
-    elif isinstance(clause, Match | Merge):
         for condition in clause.graph.conditions:
             match condition:
-                case tree.HasLabels(Slot(slot), required) if slot in clause.graph.declares:
-                    if names := required.names("all"):
-                        yield slot, frozenset(names)
+                case tree.HasLabels(Slot(slot), labels) if slot in clause.graph.declares:
+                    if (names := labels.names("all")) and merged.isdisjoint(names):
+                        yield slot

@@ -39,6 +39,7 @@ __all__ = [
     "Deduplicate",
     "Filter",
     "Frozen",
+    "Labelled",
     "Match",
     "Operator",
     "PartPositions",
@@ -78,6 +79,18 @@ class Unchanged(Expression):
     value: Expression
     copy: Expression
     """A ``Frozen`` value."""
+
+
+@dataclass(slots=True)
+class Labelled(Expression):
+    """``value`` if it is a node with one of ``labels``, or else null.
+
+    Unlike a label test, it never fails, and makes its clause depend on no write.
+    """
+
+    PARTS = ("value",)
+    value: Expression
+    labels: frozenset[str]
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import Final, cast
 
 from cluster_core.cypher.binder.bound_tree import CallProcedure, Clause, Create, Merge, Update
@@ -16,6 +16,7 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.dynamic_updates import LABEL, Found, dynamic_updates
 from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
+from cluster_core.cypher.logical.operators import Labelled
 from cluster_core.cypher.logical.procedure_effects import effects_of, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
@@ -32,7 +33,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["updated_by", "write_targets"]
+__all__ = ["write_targets"]
 
 _CONTAINERS: Final = Kind.LIST | Kind.MAP | Kind.PATH
 _OTHER: Final = Constant(None)
@@ -43,14 +44,14 @@ def write_targets(
     clause: Clause,
     read: Expression,
     kinds: list[Kind],
-    updated: list[Found],
+    earlier: list[CallProcedure],
     changes_read: Callable[[Clause], bool],
 ) -> list[Expression] | None:
     """Return expressions for those elements, to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
-    ``updated`` describes what the calls update that run for all rows before the clause.
+    ``earlier`` has the calls before the clause from which the subject of ``read`` may come.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}
@@ -58,7 +59,7 @@ def write_targets(
     found: list[Expression] = []
     for part in parts:
         if isinstance(part, CallProcedure) and changes_read(part):
-            targets = _targets_of_call(part, read, kinds, updated)
+            targets = _targets_of_call(part, read, kinds, earlier)
         else:
             targets = [it.subject for it in _changes(part) if changes_read(Update([it]))]
         if targets is None:
@@ -70,22 +71,6 @@ def write_targets(
     return found
 
 
-def updated_by(
-    call: CallProcedure, read: Expression, labels: Mapping[int, frozenset[str]]
-) -> Iterator[Found]:
-    """Yield what a call may update so that ``read`` changes. ``labels`` has those of some slots."""
-    slot = cast("int", any_subject_of(read))
-    if slot in labels and updates_first_argument(call) and call.arguments[0] == Slot(slot):
-        yield Found(True, labels[slot])
-    if all(merged := effects_of(call).sought):
-        yield from (Found(True, names) for names in merged)
-        return
-    for key, subject in dynamic_updates(call):
-        if _may_change(key, read):
-            known = labels.get(subject.index) if isinstance(subject, Slot) else None
-            yield subject if isinstance(subject, Found) else Found(True, known or frozenset())
-
-
 def _changes(clause: Clause) -> list[Change]:
     """Return the updates that may reach an element which existed before."""
     if isinstance(clause, Merge):
@@ -95,34 +80,43 @@ def _changes(clause: Clause) -> list[Change]:
 
 
 def _targets_of_call(
-    call: CallProcedure, read: Expression, kinds: list[Kind], updated: list[Found]
+    call: CallProcedure, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
 ) -> list[Expression] | None:
     match call.arguments:
         case [Slot(slot) as first, *_] if updates_first_argument(call):
             if kinds[slot] in Kind.ELEMENT:  # and not a list or an id
                 return [first]
     has_read, targets = _evaluates(call, read), list[Expression]()
+    operands = _operands(call, read, kinds) if has_read else None
+    own = Slot(cast("int", any_subject_of(read)))
     for key, subject in dynamic_updates(call):
         if not _may_change(key, read):
             continue
         if isinstance(subject, Found) and (
-            _is_other(subject, read, kinds, updated) or (has_read and subject.is_set_from_data)
+            _is_other(subject, read, kinds, earlier) or (has_read and subject.is_set_from_data)
         ):
             target: Expression = _OTHER
         elif isinstance(subject, Expression) and _is_repeatable(subject, read, kinds):
             target = subject
+        elif (
+            isinstance(subject, Found) and subject.labels and (operands is None or own in operands)
+        ):
+            target = Labelled(own, subject.labels)
         else:
-            return _operands(call, read, kinds) if has_read else None
+            return operands
         targets += [] if target in targets else [target]
     return targets
 
 
-def _is_other(found: Found, read: Expression, kinds: list[Kind], updated: list[Found]) -> bool:
+def _is_other(
+    found: Found, read: Expression, kinds: list[Kind], earlier: list[CallProcedure]
+) -> bool:
     """Return True if it is taken for another element than the subject of ``read``.
 
     That subject is taken for one that the earlier calls update, and nodes that are found by
     different labels for different nodes.
     """
+    updated = [it for call in earlier for it in _updated_by(call, read)]
     labels = [it.labels for it in updated if it.is_node]
     kind = kinds[cast("int", any_subject_of(read))]
     if kind is Kind.RELATIONSHIP or (kind is not Kind.NODE and updated and not labels):
@@ -130,6 +124,16 @@ def _is_other(found: Found, read: Expression, kinds: list[Kind], updated: list[F
     if not found.is_node:
         return True
     return bool(found.labels and labels) and all(it and not it & found.labels for it in labels)
+
+
+def _updated_by(call: CallProcedure, read: Expression) -> Iterator[Found]:
+    """Yield what a call finds, and may update so that ``read`` changes."""
+    if all(merged := effects_of(call).sought):
+        yield from (Found(True, labels) for labels in merged)
+        return
+    for key, subject in dynamic_updates(call):
+        if _may_change(key, read):
+            yield subject if isinstance(subject, Found) else Found(True, frozenset())
 
 
 def _is_repeatable(target: Expression, read: Expression, kinds: list[Kind]) -> bool:
@@ -163,7 +167,7 @@ def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set
     Outside the write, only a variable from before the clause can, whose own are ``inner``. Another
     expression might fail for a row for which the write does not run.
     """
-    if target is _OTHER:
+    if target is _OTHER or isinstance(target, Labelled):
         return True
     if is_volatile(target) or read in target.walk():
         return False

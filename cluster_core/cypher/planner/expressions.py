@@ -13,7 +13,13 @@ from cluster_core.cypher.binder.ids import id_test
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
-from cluster_core.cypher.logical.operators import Frozen, PartPositions, Prefilter, Unchanged
+from cluster_core.cypher.logical.operators import (
+    Frozen,
+    Labelled,
+    PartPositions,
+    Prefilter,
+    Unchanged,
+)
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
@@ -23,6 +29,11 @@ from cluster_core.cypher.runtime.expressions.closures import (
     closure_of,
     label_test,
     reader_of,
+)
+from cluster_core.cypher.runtime.expressions.element_copies import (
+    ChangeTest,
+    ElementCopies,
+    LabelledNodes,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.expressions.part_positions import PartSource, PositionsInParts
@@ -56,7 +67,7 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return BatchedFunction(call.procedure, arguments, expression.start)
         case Nested():
             return builder.statement.nested(expression, builder)
-        case Frozen() | Unchanged() | PartPositions() | Prefilter():
+        case Frozen() | Unchanged() | Labelled() | PartPositions() | Prefilter():
             return _internal(expression, builder)
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
             return _loop(expression, builder)
@@ -85,16 +96,16 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
 
 
 def _internal(
-    expression: Frozen | Unchanged | PartPositions | Prefilter, builder: PlanBuilder
+    expression: Frozen | Unchanged | Labelled | PartPositions | Prefilter, builder: PlanBuilder
 ) -> Evaluator:
     """These have no syntax: only the planner makes them."""
     match expression:
         case Frozen(value, is_deep):
-            return evaluators.ElementCopies(evaluator_of(value, builder), is_deep)
+            return ElementCopies(evaluator_of(value, builder), is_deep)
         case Unchanged(value, earlier):
-            return evaluators.ChangeTest(
-                evaluator_of(value, builder), evaluator_of(earlier, builder)
-            )
+            return ChangeTest(evaluator_of(value, builder), evaluator_of(earlier, builder))
+        case Labelled(value, labels):
+            return LabelledNodes(evaluator_of(value, builder), labels)
         case PartPositions(items, lists, are_unsorted):
             sources = [source for listed in lists for source in _part_sources(listed, builder)]
             return PositionsInParts(evaluator_of(items, builder), sources, are_unsorted)

@@ -12,7 +12,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
-from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
@@ -41,7 +40,7 @@ from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
 from cluster_core.cypher.semantics.operators import truth
-from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Relationship, with_elements
+from cluster_core.cypher.values import Datum, Element, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
 
 KERNEL_ROWS_MIN: Final = 64
@@ -346,42 +345,3 @@ class Collect(BatchEvaluator):
             if not self.only_first:
                 return await builder.finished()
             return Objects([items[0] if items else None for items in await builder.lists()])
-
-
-@dataclass(frozen=True, slots=True)
-class ElementCopies(Evaluator):
-    """Evaluates ``Frozen``. An unloaded element is unchanged, so its copy may be loaded later."""
-
-    source: Evaluator
-    is_deep: bool
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        copies = []
-        for value in await self.source.column(run, rows):
-            if is_copied := self.is_deep or isinstance(value, Element):
-                run.take(passing=run.examine(value))
-            copies.append(with_elements(value, copy) if is_copied else value)
-            await run.spend(2)
-        return copies
-
-
-@dataclass(frozen=True, slots=True)
-class ChangeTest(Evaluator):
-    """Evaluates ``Unchanged``. A write replaces the properties or labels that a copy shares."""
-
-    values: Evaluator
-    copies: Evaluator
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        values, copies = await self.values.column(run, rows), await self.copies.column(run, rows)
-        await run.spend(len(rows))
-        return list(map(_is_unchanged, values, copies))
-
-
-def _is_unchanged(value: Datum, earlier: Datum) -> bool:
-    """All empty tuples are one object, so a node without labels may have been written to."""
-    if isinstance(value, Node) and (value.labels is not earlier.labels or value.labels == ()):
-        return False
-    return not isinstance(value, Element) or (
-        value.properties is earlier.properties and value.deleted == earlier.deleted
-    )

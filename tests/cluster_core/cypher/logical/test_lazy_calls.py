@@ -306,6 +306,17 @@ async def test_a_loader_decides_by_the_own_value_of_a_node_that_it_has_matched(s
     assert await column(server, statement) == [1, 2]
 
 
+@pytest.mark.parametrize("label", ["P", "Q"])
+async def test_a_call_that_finds_a_node_by_any_of_its_labels_undoes_no_later_call(server, label):
+    await column(server, "MERGE (:T {k: 0}) CREATE (:P:Q {i: i, v: 0}) RETURN i")
+    statement = f"""UNWIND [[1, 2], [3, 1]] AS row MATCH (e:P {{i: row[0]}}), (b:Q {{i: row[1]}})
+        CALL apoc.cypher.doIt('SET b.v = b.v + v RETURN 1', {{b: b, v: row[0]}}) YIELD value AS own
+        UNWIND [0] AS k MATCH (:T {{k: k}})
+        CALL apoc.cypher.doIt('MATCH (x:{label} {{i: i}}) SET x.v = v + 10 RETURN 1',
+            {{i: row[0], v: e.v}}) YIELD value {AFTERWARDS} (p:P {{i: 1}}) RETURN p.v"""
+    assert await rows_of(server, statement) == [[13]]
+
+
 async def test_a_returned_node_lacks_the_label_that_a_later_row_has_added(server):
     statement = """UNWIND [1, 2, 3] AS i
         CALL apoc.cypher.doIt('MERGE (n:T {k: i % 2}) ON MATCH SET n:Seen RETURN n', {i: i})
