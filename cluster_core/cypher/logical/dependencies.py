@@ -139,8 +139,14 @@ class Dependencies:
         self._untyped_lists: set[int] = set()
         self._untyped_items: set[int] = set()
         """The variables of ``FOREACH`` over such lists."""
+        self._copies: set[int] = set()
         if query.writes:
             self._trace(operators_of(query))
+
+    def add_copy(self, slot: int) -> None:
+        """Declare a new slot of ``Frozen`` values, whose properties no write changes."""
+        self._copies.add(slot)
+        self._is_data[slot] = True
 
     def commute(self, clauses: Sequence[Clause]) -> bool:
         """Return True if each clause may run for all rows before the next one starts."""
@@ -445,7 +451,8 @@ class Dependencies:
         if key is None and isinstance(subject, tree.Parameter) and self._known is not None:
             return self._known.truth(tree.IsTyped(subject, simple("MAP").not_null())) is True
         if isinstance(subject, Slot):
-            return self._kinds[subject.index] is Kind.ANY or subject.index in self._unwound
+            is_untyped = self._kinds[subject.index] is Kind.ANY or subject.index in self._unwound
+            return is_untyped and subject.index not in self._copies
         if isinstance(subject, tree.Property | tree.Subscript):
             return True
         return key is not None and kind(subject, self._info) is Kind.ANY

@@ -35,6 +35,8 @@ class Found(NamedTuple):
     labels: frozenset[str]
     is_set_from_data: bool = False
     """It gets a map that is no literal."""
+    required: frozenset[str] = frozenset()
+    """The labels that it had before the call. Others may be new, or those of a namesake."""
 
 
 class DynamicUpdate(NamedTuple):
@@ -96,13 +98,15 @@ def _writes_of(text: str) -> list[_Write] | None:
     patterns = _patterns_in([it for it in parts if isinstance(it, syntax.Match | syntax.Merge)])
     on_new = {id(change) for part in parts for change in _changes_of_new(part, patterns)}
     scopes = [names for part in parts if (names := _scope_after(part)) is not None]
+    added = [part for part in parts if isinstance(part, syntax.SetLabels) and part.present]
     writes = []
     for part in parts:
         for key, name in _writes(part):
-            found = None
+            found, is_hidden = None, not all(name in scope for scope in scopes)
             if name in patterns and id(part) not in on_new:
-                found = _found_by(patterns[name], part)
-            is_hidden = not all(name in scope for scope in scopes)
+                found = _found_by(patterns[name], part, may_be_reused=is_hidden)
+                if any(it.dynamic or not found.required.isdisjoint(it.labels) for it in added):
+                    found = found._replace(required=frozenset())
             writes.append(_Write(key, None if name in computed else name, found, is_hidden))
     return writes
 
@@ -141,11 +145,13 @@ def _changes_of_new(part: object, patterns: dict[str, list[ElementPattern]]) -> 
     return [change for change in part.on_create if _name_of(change.subject) in declared]
 
 
-def _found_by(patterns: list[ElementPattern], write: object) -> Found:
+def _found_by(patterns: list[ElementPattern], write: object, *, may_be_reused: bool) -> Found:
     nodes = [pattern for pattern in patterns if isinstance(pattern, NodePattern)]
-    labels = (name for node in nodes if node.labels for name in node.labels.names("all") or ())
+    nodes.sort(key=lambda node: node.start)
+    labels = [frozenset((node.labels and node.labels.names("all")) or ()) for node in nodes]
     is_from_data = isinstance(write, syntax.SetProperties) and not isinstance(write.value, MapOf)
-    return Found(bool(nodes), frozenset(labels), is_from_data)
+    required = labels[0] if labels and (len(labels) == 1 or not may_be_reused) else frozenset()
+    return Found(bool(nodes), frozenset[str]().union(*labels), is_from_data, required)
 
 
 def _scope_after(part: object) -> set[str] | None:

@@ -20,6 +20,7 @@ from cluster_core.cypher.procedures import Procedure
 __all__ = [
     "EarlyReads",
     "any_subject_of",
+    "is_copy",
     "same_value",
     "subject_of",
     "subjects_in",
@@ -81,6 +82,11 @@ def with_reads(
         names = (field.name for field in fields(copy))
         copy = replace(copy, **{name: changed(getattr(part, name)) for name in names})
     return cast("T", copy)
+
+
+def is_copy(value: Expression) -> bool:
+    """Return True for a value that :meth:`EarlyReads.copy_of` has added."""
+    return isinstance(value, Frozen) and not value.is_deep
 
 
 def same_value(first: Expression, second: Expression) -> Expression:

@@ -69,6 +69,7 @@ from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
 from cluster_core.cypher.logical.early_reads import (
     EarlyReads,
     any_subject_of,
+    is_copy,
     same_value,
     subject_of,
     with_reads,
@@ -157,7 +158,7 @@ class _Rewriter:
         creation; that barrier precedes the first clause between them that adds rows. One between
         two creations precedes a filter between them.
         """
-        earlier = self._of_clauses(branch[max(0, start - DISTANCE_MAX) : start])
+        earlier = self._of_clauses(branch[max(0, start - DISTANCE_MAX) : start], skips_copies=True)
         window, adds_no_rows = Footprint(), _adds_no_rows(branch[start])
         is_narrowed = is_untyped = has_created = False
         placed: int | None = None
@@ -244,6 +245,9 @@ class _Rewriter:
             )
             for index, clause in enumerate(window[size:], size)
         ]
+        for slot, value in reads.values + final.values:
+            if is_copy(value):
+                self.dependencies.add_copy(slot)
         loop += [Projection(reads.values)] if reads.values else []
         batched[:0] = [Projection(final.values)] if final.values else []
         if len(loop) == 1:
@@ -377,13 +381,19 @@ class _Rewriter:
             Query([loop], False, _columns(loop), True), False, None, is_call_loop=True
         )
 
-    def _of_clauses(self, clauses: Sequence[Clause]) -> Footprint:
-        """Return the footprint without what procedures do, which is all that Neo4j knows."""
+    def _of_clauses(self, clauses: Sequence[Clause], *, skips_copies: bool = False) -> Footprint:
+        """Return the footprint without what procedures do, which is all that Neo4j knows.
+
+        Nor does it know the copies for an earlier loop, so those must not cause a barrier.
+        """
         found = Footprint()
         for clause in clauses:
             if isinstance(clause, CallProcedure | CallSubquery):
                 found.add(self.dependencies.of_values(expressions_of(clause)))
-                found.add(self._of_clauses(children(clause)))
+                found.add(self._of_clauses(children(clause), skips_copies=skips_copies))
+            elif skips_copies and isinstance(clause, Projection):
+                values = [(slot, value) for slot, value in clause.values if not is_copy(value)]
+                found.add(self.dependencies.of_clause(replace(clause, values=values)))
             else:
                 found.add(self.dependencies.of_clause(clause))
         return found

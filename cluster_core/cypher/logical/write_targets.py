@@ -89,6 +89,7 @@ def _targets_of_call(
     has_read, targets = _evaluates(call, read), list[Expression]()
     operands = _operands(call, read, kinds) if has_read else None
     own = Slot(cast("int", any_subject_of(read)))
+    may_be_own = operands is None or own in operands
     for key, subject in dynamic_updates(call):
         if not _may_change(key, read):
             continue
@@ -98,10 +99,8 @@ def _targets_of_call(
             target: Expression = _OTHER
         elif isinstance(subject, Expression) and _is_repeatable(subject, read, kinds):
             target = subject
-        elif (
-            isinstance(subject, Found) and subject.labels and (operands is None or own in operands)
-        ):
-            target = Labelled(own, subject.labels)
+        elif has_read and isinstance(subject, Found) and subject.required and may_be_own:
+            target = Labelled(own, subject.required)  # before the call, which may remove a label
         else:
             return operands
         targets += [] if target in targets else [target]
@@ -167,7 +166,7 @@ def _is_known_at(read: Expression, target: Expression, write: Clause, inner: set
     Outside the write, only a variable from before the clause can, whose own are ``inner``. Another
     expression might fail for a row for which the write does not run.
     """
-    if target is _OTHER or isinstance(target, Labelled):
+    if target is _OTHER:
         return True
     if is_volatile(target) or read in target.walk():
         return False

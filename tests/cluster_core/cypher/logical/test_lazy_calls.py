@@ -317,6 +317,40 @@ async def test_a_call_that_finds_a_node_by_any_of_its_labels_undoes_no_later_cal
     assert await rows_of(server, statement) == [[13]]
 
 
+@pytest.mark.parametrize(
+    "clauses",
+    [
+        "@ MERGE (e)-[r:R]->(t) SET r.seen = e.v",
+        "CALL (i) { @ RETURN count(*) AS calls } SET t.seen = e.v WITH t AS r",
+    ],
+)
+async def test_the_copies_for_one_call_put_no_barrier_after_the_next(server, clauses):
+    await column(server, "CREATE (:P {i: i}), (:T {k: i}) RETURN i")
+    call = "CALL apoc.cypher.doIt('MATCH (x:P {i: i}) SET x.v = x.v + 10 RETURN 1', {i: i})"
+    statement = f"""UNWIND [1] AS i MATCH (e:P {{i: i}})
+        CALL apoc.cypher.doIt('SET e.v = 1 RETURN 1', {{e: e}}) YIELD value AS own
+        UNWIND [1, 2] AS k MATCH (t:T {{k: k}}) {clauses.replace("@", f"{call} YIELD value")}"""
+    assert sorted(await rows_of(server, f"{statement} RETURN r.seen")) == [[11], [21]]
+
+
+@pytest.mark.parametrize(
+    "update",
+    [
+        "MATCH (x {i: i}) WHERE NOT EXISTS { MATCH (x:T) } SET x.v = v + 10",
+        "MATCH (x:T) WITH i, v MATCH (x {i: i}) SET x.v = v + 10",
+        "MATCH (y:P {i: i}) SET y:New WITH i, v MATCH (x:New) SET x.v = v + 10",
+    ],
+)
+async def test_a_label_that_the_own_node_lacks_does_not_hide_its_update(server, update):
+    await column(server, "MERGE (:T {k: 0}) CREATE (:P:Q {i: i}) RETURN i")
+    statement = f"""UNWIND [[1, 1], [2, 2], [1, 3]] AS row MATCH (e:P {{i: row[0]}})
+        CALL apoc.cypher.doIt('SET e.v = v RETURN 1', {{e: e, v: row[1]}}) YIELD value AS own
+        UNWIND [row[1] - 1] AS k MATCH (:T {{k: k}})
+        CALL apoc.cypher.doIt('{update} RETURN 1', {{i: row[0], v: e.v}}) YIELD value
+        {AFTERWARDS} (p:P {{i: 1}}) RETURN p.v"""
+    assert await rows_of(server, statement) == [[13]]
+
+
 async def test_a_returned_node_lacks_the_label_that_a_later_row_has_added(server):
     statement = """UNWIND [1, 2, 3] AS i
         CALL apoc.cypher.doIt('MERGE (n:T {k: i % 2}) ON MATCH SET n:Seen RETURN n', {i: i})
