@@ -82,15 +82,23 @@ def test_the_tester_sees_who_waits(tmp_path):
         ),
         (
             "0.8.0",
-            ["--workloads=8", "--only", "^schedules: an unrelated write|a join after a procedure"],
             [
-                "waits: an unrelated write",
-                "CPU time: a join after a procedure, 200 items",
-                "failures: a join after a procedure, 2000 items",
+                "--workloads=8",
+                "--only",
+                "^schedules: an unrelated write|a join after a procedure, 2000 items",
             ],
+            ["waits: an unrelated write", "failures: a join after a procedure, 2000 items"],
+        ),
+        # The last of these joins takes ten times the CPU. The others are so near the limit of two
+        # that noise decides.
+        (
+            "0.8.0",
+            ["--workloads=31", "--only", "a join after a procedure, 200 items"],
+            ["CPU time: a join after a procedure, 200 items"],
         ),
     ],
 )
+@pytest.mark.timeout(1800)  # twelve runs confirm each finding, and other stages share the cores
 def test_the_regressions_of_a_release_are_found(release, options, kinds, tmp_path, capsys):
     try:
         assert main(["--subject", release, "--schedules=60", f"--cache={tmp_path}", *options]) == 1
