@@ -1,6 +1,6 @@
-# Every target sets up what it needs in .venv by itself: Python 3.11 to 3.14 and make are enough.
+# Every target sets up what it needs in .venv by itself: Python 3.14 and make are enough.
 
-PYTHON ?= python3
+PYTHON ?= python3.14
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
@@ -68,11 +68,11 @@ help:
 	@echo "  make test             the quick tests, which need no other program"
 	@echo "  make test-slow        the other tests of the CI gate: simulations, real clusters, a browser"
 	@echo "  make test-full        the tests that are not in the CI gate"
-	@echo "  make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker RESUME=1"
+	@echo "  make test-all         every test, mutant and TCK mode: TCK=<its folder> WAIVE=docker RESUME=1"
 	@echo "  make test-install     try the installation instructions; test-containers tries those for Docker"
 	@echo "  make test-kubernetes  try the Helm chart in pods, on the cluster that KOTOBA_TEST_KUBE_CONTEXT names"
-	@echo "  make test-unpinned    the quick tests on Python 3.14, with the newest allowed version of each package"
-	@echo "  make test-lowest      the quick tests on Python 3.11, with the oldest allowed version of each library"
+	@echo "  make test-unpinned    the quick tests, with the newest allowed version of each package"
+	@echo "  make test-lowest      the quick tests, with the oldest allowed version of each library"
 	@echo "  make test-beside      resolve and run the package beside the current releases of popular libraries"
 	@echo "Search for faults"
 	@echo "  make explore          the randomized tests, with fresh seeds"
@@ -103,10 +103,11 @@ help:
 	@echo "  make release          build the server, the clients, the Helm chart and the manual in dist/; needs helm"
 	@echo "  make clean            remove .venv and caches"
 
+# An environment of an older Python is replaced.
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
-	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || \
-	  { echo "Python 3.11 to 3.14 is needed; run make PYTHON=/path/to/python3.11" >&2; exit 2; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' || \
+	  { echo "Python 3.14 is needed; run make PYTHON=/path/to/python3.14" >&2; exit 2; }
+	@test -d $(VENV)/lib/python3.14 || $(PYTHON) -m venv --clear $(VENV)
 	@echo "setting up $(VENV) (once; takes a minute)"
 	@$(PIP) install --quiet --disable-pip-version-check -c constraints.txt --upgrade pip
 	@$(PIP) $(PINNED) --group dev -e .
@@ -163,7 +164,7 @@ test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
-	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-kubernetes test-newest-python test-unpinned test-lowest test-beside)
+	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-kubernetes test-unpinned test-lowest test-beside)
 
 all-virtual-time:
 	@nice -n 19 $(MAKE) -j 1 $(addprefix stage-,sim-ci tck-all full-virtual-time)
@@ -199,36 +200,23 @@ test-containers: $(READY)
 test-kubernetes: $(READY)
 	$(PYTEST) -n 0 tests/installed/test_pods.py
 
-test-newest-python: $(CLIENTS_READY) $(DASHBOARD)
-ifeq ($(shell command -v python3.14),)
-	@$(call waived_or_fail,python3.14,python3.14 is not on the PATH)
-else
-	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/python3.14
-endif
+test-newest-python: test # from when several versions were supported
 
-# What `pip install .` gets today. Only the newest Python gets the newest release of every library.
+# What `pip install .` gets today.
 test-unpinned: $(CLIENTS_READY) $(DASHBOARD)
-ifeq ($(shell command -v python3.14),)
-	@$(call waived_or_fail,python3.14,python3.14 is not on the PATH)
-else
 	rm -rf .venv/unpinned
-	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/unpinned PINS=
-endif
+	@$(MAKE) --no-print-directory test VENV=.venv/unpinned PINS=
 
-# Only the oldest Python has wheels of the oldest libraries. Extras raise some bounds, so they come last.
+# Extras raise some bounds, so they come last.
 test-lowest: $(READY) $(CLIENTS_READY) $(DASHBOARD)
-ifeq ($(shell command -v python3.11),)
-	@$(call waived_or_fail,python3.11,python3.11 is not on the PATH)
-else
 	rm -rf $(LOWEST)
 	$(BIN)/python -m tests.lowest_versions > $(LOWEST).txt
-	@$(MAKE) --no-print-directory $(LOWEST)/.ready PYTHON=python3.11 VENV=$(LOWEST) PINS="-c $(LOWEST).txt"
+	@$(MAKE) --no-print-directory $(LOWEST)/.ready VENV=$(LOWEST) PINS="-c $(LOWEST).txt"
 	$(LOWEST_PYTEST) -m "not slow" $(addprefix --ignore=,$(TELEMETRY_TESTS))
 	$(LOWEST_PYTEST) -m slow $(LIBRARY_TESTS)
 	$(BIN)/python -m tests.lowest_versions neo4j telemetry > $(LOWEST).txt
 	$(LOWEST)/bin/python -m pip install --quiet --disable-pip-version-check -r $(LOWEST).txt
 	$(LOWEST_PYTEST) $(TELEMETRY_TESTS) tests/app/importer/test_bolt_source.py tests/app/cli/test_bolt_import.py
-endif
 
 test-beside: $(READY)
 	@$(PIP) $(PINNED) --group resolver

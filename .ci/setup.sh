@@ -20,16 +20,10 @@ install() {
 }
 
 if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then apt-get update -qq; fi
-install python3-venv make git
+install make git
 install chromium fish iproute2 prometheus systemd wrk zsh &
 # shellcheck disable=SC2034 # the callers wait for it
 packages=$!
-
-# Prefer the distribution's Python: profile-guided optimization makes it 30 % faster than pyenv's.
-is_usable='import ensurepip, sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))'
-if [ -z "${PYTHON:-}" ] && /usr/bin/python3 -c "$is_usable" 2>/dev/null; then
-  export PYTHON=/usr/bin/python3
-fi
 
 # The openCypher TCK is not part of the project. TCK names its folder, or it lies near the clone.
 for folder in ../opencypher-tck ../*/opencypher-tck; do

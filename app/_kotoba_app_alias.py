@@ -32,9 +32,7 @@ class _Hook:
     its global lock during a search, so one flag serves all threads.
     """
 
-    def find_spec(
-        self, name: str, path: object = None, target: object = None
-    ) -> "ModuleSpec | None":
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if name != _OLD or path is not None or self._is_searching:
             return None
         others = (one for one in sys.meta_path if one is not self and hasattr(one, "find_spec"))
@@ -49,14 +47,14 @@ class _Hook:
 
         return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
 
-    def create_module(self, spec: "ModuleSpec") -> None:
+    def create_module(self, spec: ModuleSpec) -> None:
         return None
 
-    def exec_module(self, module: "ModuleType") -> None:
+    def exec_module(self, module: ModuleType) -> None:
         sys.modules[_OLD] = __import__(_NEW)
 
 
-def _is_source_folder(spec: "ModuleSpec") -> bool:
+def _is_source_folder(spec: ModuleSpec) -> bool:
     """Return whether ``spec`` is a namespace that consists only of this project's ``app/``."""
     folders = list(spec.submodule_search_locations or ())
     ours = all(os.path.isdir(os.path.join(folder, _NEW)) for folder in folders)

@@ -70,7 +70,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, Report, Report]:
     if call.excinfo is not None:
         # A failed simulation leaves coroutines whose finalizers format tracebacks. If one runs
-        # while pytest parses the source for its report, Python 3.11 ends the whole session.
+        # while pytest parses the source for its report, it can end the whole session.
         gc.collect()
     return _without_skip((yield))
 

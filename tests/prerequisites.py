@@ -22,27 +22,25 @@ PREREQUISITES: Final = {
     "docker": "a Docker engine with Compose",
     "fish": "the fish shell",
     "git-history": "a clone with the commit of the previous release",
-    "go": "Debian's golang-go and golang-gopkg-validator.v2-dev",
+    "go": "Go 1.27, and Debian's golang-gopkg-validator.v2-dev",
     "grafana": "the real image of Grafana",
-    "java": "Debian's default-jdk-headless and libjakarta-annotation-api-java",
+    "java": "JDK 25, and Debian's libjakarta-annotation-api-java",
     "jdk17": "JDK 17, for Spark, in JAVA_HOME or /usr/lib/jvm",
     "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",
     "logrotate": "logrotate",
-    "maven": "Maven, and a JDK 21 or newer",
+    "maven": "Maven 3.10 and JDK 25",
     "nginx": "nginx, with its stream module",
     "pods": "a Kubernetes cluster for tests and two images, as in tests/README.md",
     "prometheus": "Prometheus, with promtool",
-    "python3.11": "Python 3.11, as python3.11 on the PATH",
-    "python3.14": "Python 3.14, as python3.14 on the PATH",
     "root": "root, with mount, unshare and ip",
-    "system-python": "Python 3.11 or newer with venv, installed in the system",
+    "system-python": "Python 3.14 with venv, as python3.14 on the PATH of the system",
     "systemd": "systemd, with systemd-nspawn and dbus",
     "tck": "the openCypher TCK, in the folder that TCK names",
     "wrk": "the load generator wrk",
     "zsh": "the Z shell",
 }
-"""By the name that waives each. The Makefile checks ``tck`` and the two Pythons."""
+"""By the name that waives each. The Makefile checks ``tck``."""
 
 WAIVED: Final = "waived: "
 """Starts the reason of every skip that is allowed."""

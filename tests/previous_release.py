@@ -43,7 +43,6 @@ def extract(commit, folder, paths=("app", "cluster_core", "clients/python/kotoba
     except (OSError, subprocess.CalledProcessError) as error:
         raise CommitMissing(f"git cannot read the commit {commit}") from error
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall(folder)
     return folder
 

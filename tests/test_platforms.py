@@ -14,13 +14,15 @@ from tests.documents import ROOT
 from tests.lowest_versions import lowest
 
 
-def test_the_readme_and_the_makefile_name_the_python_versions_of_the_package():
+def test_the_readme_and_the_makefile_name_the_python_version_of_the_package():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     low, end = map(int, re.fullmatch(r">=3\.(\d+),<3\.(\d+)", project["requires-python"]).groups())
     classified = re.findall(r"Python :: 3\.(\d+)", " ".join(project["classifiers"]))
     assert list(map(int, classified)) == list(range(low, end))
-    assert f"Python 3.{low} to 3.{end - 1}" in (ROOT / "README.md").read_text()
-    assert f"(3, {low}) <= sys.version_info < (3, {end})" in (ROOT / "Makefile").read_text()
+    assert end == low + 1
+    assert f"Python 3.{low}" in (ROOT / "README.md").read_text()
+    assert f"sys.version_info[:2] != (3, {low})" in (ROOT / "Makefile").read_text()
+    assert (ROOT / ".python-version").read_text() == f"3.{low}\n"
 
 
 def test_a_server_on_a_system_without_posix_modules_says_what_it_needs(tmp_path):

@@ -33,14 +33,13 @@ jobs:
           ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch')
           && '["run"]'
           || '["run", "explore", "run-all full-real-time", "run-all full-virtual-time", "run-all tck-all",
-          "run-all test-install", "run-all test-newest-python", "run-all test-unpinned",
+          "run-all test-install", "run-all test-unpinned",
           "run-all test-lowest", "run-all test-beside"]') }}
     # Tests mount file systems and create network namespaces, as root on Debian.
     container:
-      image: debian:12
+      image: python:3.14-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
-      - run: apt-get update -qq && apt-get install -y -qq bzip2 ca-certificates curl git
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade test runs the previous release
@@ -53,10 +52,21 @@ jobs:
       - if: startsWith(matrix.script, 'run-all')
         uses: mamba-org/setup-micromamba@v3
       - if: matrix.script == 'run-all full-real-time'
-        uses: actions/setup-java@v5 # Debian 12 has JDK 17, and the newest Neo4j needs 21
+        uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "21"
+          java-version: "25"
+      - if: matrix.script == 'run-all full-real-time'
+        uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/libraries/go/go.mod
+      - if: matrix.script == 'run-all full-real-time'
+        name: Install Maven
+        run: |
+          curl -fsSL "https://archive.apache.org/dist/maven/maven-3/$MAVEN/binaries/apache-maven-$MAVEN-bin.tar.gz" | tar -xz -C /opt
+          echo "/opt/apache-maven-$MAVEN/bin" >> "$GITHUB_PATH"
+        env:
+          MAVEN: 3.10.3
       - run: .ci/${{ matrix.script }}
         env:
           WAIVE: cgroup # the job's container cannot create cgroups
@@ -69,7 +79,10 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: sudo --preserve-env=HOME make test-containers
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - run: sudo --preserve-env=HOME make test-containers PYTHON="$(command -v python3.14)"
 
   kubernetes:
     if: github.event_name != 'pull_request' && (github.event_name != 'push' || github.ref_type == 'tag')
@@ -89,6 +102,9 @@ jobs:
       - uses: helm/kind-action@v1
         with:
           cluster_name: kotoba
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make .venv/.ready
       - name: Build and load both images
         run: |
@@ -106,6 +122,9 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make audit
 
   # Builds everything that a release consists of, and publishes nothing.
@@ -116,6 +135,9 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make release
       - run: |
           docker build --tag "kotoba-db-cluster:${GITHUB_REF_NAME#v}" .

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from kotoba_client import Link, Point, Temporal
 
@@ -23,8 +23,6 @@ __all__ = [
     "function",
     "procedure",
 ]
-
-_Body = TypeVar("_Body", bound=Callable[..., object])
 
 
 class _Element:
@@ -95,18 +93,22 @@ class Transaction(Protocol):
 
 
 @overload
-def function(body: _Body, /, *, deterministic: bool = False) -> _Body: ...
+def function[Body: Callable[..., object]](
+    body: Body, /, *, deterministic: bool = False
+) -> Body: ...
 @overload
-def function(*, deterministic: bool = False) -> Callable[[_Body], _Body]: ...
-def function(
-    body: _Body | None = None, /, *, deterministic: bool = False
-) -> _Body | Callable[[_Body], _Body]:
+def function[Body: Callable[..., object]](
+    *, deterministic: bool = False
+) -> Callable[[Body], Body]: ...
+def function[Body: Callable[..., object]](
+    body: Body | None = None, /, *, deterministic: bool = False
+) -> Body | Callable[[Body], Body]:
     """Declare a Cypher function, which computes a value from its arguments.
 
     If it is ``deterministic``, consecutive calls with the same arguments share one result.
     """
 
-    def declare(declared: _Body) -> _Body:
+    def declare(declared: Body) -> Body:
         vars(declared).update(_kotoba_mode="function", _kotoba_deterministic=deterministic)
         return declared
 
@@ -114,15 +116,15 @@ def function(
 
 
 @overload
-def procedure(body: _Body, /, *, writes: bool = False) -> _Body: ...
+def procedure[Body: Callable[..., object]](body: Body, /, *, writes: bool = False) -> Body: ...
 @overload
-def procedure(*, writes: bool = False) -> Callable[[_Body], _Body]: ...
-def procedure(
-    body: _Body | None = None, /, *, writes: bool = False
-) -> _Body | Callable[[_Body], _Body]:
+def procedure[Body: Callable[..., object]](*, writes: bool = False) -> Callable[[Body], Body]: ...
+def procedure[Body: Callable[..., object]](
+    body: Body | None = None, /, *, writes: bool = False
+) -> Body | Callable[[Body], Body]:
     """Declare a procedure, which takes a :class:`Transaction` and yields named tuples, if any."""
 
-    def declare(declared: _Body) -> _Body:
+    def declare(declared: Body) -> Body:
         vars(declared)["_kotoba_mode"] = "write" if writes else "read"
         return declared
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -31,7 +31,6 @@ from kotobadb._tables import EdgeTable, NodeTable, Tables
 __all__ = ["Loaded", "bulk_load"]
 
 _PATIENCE_S: Final = 300.0
-_T = TypeVar("_T")
 
 
 class Loaded(NamedTuple):
@@ -104,7 +103,7 @@ async def _run(
     return loaded
 
 
-async def _uncancelled(request: Awaitable[_T]) -> _T:
+async def _uncancelled[T](request: Awaitable[T]) -> T:
     """Delay a cancellation until the request has ended, so that none outlives the load."""
     task = asyncio.ensure_future(request)
     try:

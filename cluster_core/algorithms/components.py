@@ -28,7 +28,8 @@ def lowest_members(groups: Array) -> Array:
     """Rename groups, whose names are below their number of members, after their lowest member."""
     lowest = np.full(len(groups), len(groups))
     np.minimum.at(lowest, groups, np.arange(len(groups)))
-    return lowest.take(groups)
+    renamed: Array = lowest.take(groups)
+    return renamed
 
 
 def weak_components_bytes(graph: EdgeList) -> int:

@@ -10,15 +10,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeAlias, TypeVar, cast
+from typing import Final, cast
 
 from cluster_core.common.scheduling.scheduler import give_way, lose_priority, scheduler
 
 __all__ = ["STEP_ITEMS", "Steps", "array_work", "run_steps"]
 
-T = TypeVar("T")
 
-Steps: TypeAlias = Generator[int, None, T]
+type Steps[T] = Generator[int, None, T]
 """A computation that yields the work of each step, in microseconds, and returns its result."""
 
 STEP_ITEMS: Final = 1 << 17
@@ -33,7 +32,7 @@ def array_work(items: int) -> int:
     return 50 + items // 100
 
 
-async def run_steps(steps: Steps[T]) -> T:
+async def run_steps[T](steps: Steps[T]) -> T:
     """The thread competes for the interpreter lock, so its slices give way like any others."""
     loop, steady_s = asyncio.get_running_loop(), scheduler().steady_s
     while True:
@@ -45,7 +44,7 @@ async def run_steps(steps: Steps[T]) -> T:
         await give_way()
 
 
-def _run_slice(steps: Steps[T]) -> tuple[T] | None:
+def _run_slice[T](steps: Steps[T]) -> tuple[T] | None:
     """Return the result, if the computation ends in this slice."""
     work = 0
     try:

@@ -50,7 +50,9 @@ def clustering_coefficients(graph: EdgeList, counts: Array | None = None) -> Ste
     if counts is None:
         counts = yield from triangle_counts(graph)
     degrees = _degrees((yield from _simple(graph)))
-    return np.where(counts < 0, np.nan, 2 * counts / np.maximum(degrees * (degrees - 1), 1))
+    pairs = np.maximum(degrees * (degrees - 1), 1)
+    coefficients: Array = np.where(counts < 0, np.nan, 2 * counts / pairs)
+    return coefficients
 
 
 def triangle_pages(graph: EdgeList, degree_max: int | None = None) -> Steps[Iterator[Array]]:

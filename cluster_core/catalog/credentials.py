@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Annotated, Final, Literal, TypeVar
+from typing import Annotated, Final, Literal
 
 import msgspec
 from msgspec import Meta
@@ -51,7 +51,6 @@ __all__ = [
     "id_of",
 ]
 
-T = TypeVar("T")
 
 KEYS_MAX: Final = 1_000
 """The table is one value of 0.1 kB a key or user, written whole with each change."""
@@ -321,7 +320,7 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
         """Return the entries that ``others`` lacks, or has in another state."""
         theirs, accounts = others.entries(), self.accounts
 
-        def rest(entries: tuple[T, ...]) -> tuple[T, ...]:
+        def rest[T](entries: tuple[T, ...]) -> tuple[T, ...]:
             return tuple(entry for entry in entries if entry not in theirs)
 
         remaining = rest(accounts.users), rest(accounts.roles), rest(accounts.limited_keys)
@@ -335,7 +334,7 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
         """Return these without the labels ``dropping``, plus ``others``, which win a conflict."""
         gone = set(dropping)
 
-        def merged(
+        def merged[T](
             own: tuple[T, ...], added: tuple[T, ...], label: Callable[[T], str]
         ) -> tuple[T, ...]:
             kept = (entry for entry in own if label(entry) not in gone)

@@ -22,7 +22,7 @@ import asyncio
 import builtins
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -77,7 +77,6 @@ __all__ = [
     "not_found",
 ]
 
-_T = TypeVar("_T")
 
 DATABASES_MAX: Final = 1_000
 """The most databases, counting ``neo4j`` and those that are being dropped."""
@@ -304,7 +303,7 @@ class Databases:
             raise
         return replace(info, state="dropped")
 
-    async def _repeat(self, attempt: Callable[[], Awaitable[_T]], deadline: float) -> _T:
+    async def _repeat[T](self, attempt: Callable[[], Awaitable[T]], deadline: float) -> T:
         """Repeat an idempotent request while its outcome is unknown."""
         unknown: OutcomeUnknown | None = None
         while True:
@@ -333,7 +332,7 @@ class Databases:
             try:
                 async with asyncio.timeout_at(limit):
                     led = await rpc.call(node, _FOUND, created, limit)
-            except (KotobaError, TimeoutError):
+            except KotobaError, TimeoutError:
                 return
             leaderless.difference_update(led)
             self._router.learn_leaders({node: led})

@@ -24,7 +24,7 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, KotobaError, NoLeader, OutcomeUnknown
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -77,7 +77,7 @@ class MetaGroup:
             return Mode()
         return replica.catalogs.mode(self.database) if self.database else replica.mode
 
-    async def ask(
+    async def ask[RequestT, ResponseT](
         self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
     ) -> ResponseT:
         """Send a request to the group's leader and return its response.
@@ -112,7 +112,7 @@ class MetaGroup:
                 "the cluster has no leader; electing one needs a majority of the servers"
             ) from None
 
-    async def ask_peers(
+    async def ask_peers[RequestT, ResponseT](
         self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
     ) -> list[ResponseT]:
         """Return the responses of all reachable peers, each from its possibly stale state."""
@@ -121,7 +121,7 @@ class MetaGroup:
 
     # At the leader.
 
-    def serve(
+    def serve[RequestT, ResponseT](
         self,
         method: Method[RequestT, ResponseT],
         serve: Callable[[NodeId, RequestT], Awaitable[ResponseT]],

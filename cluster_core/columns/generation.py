@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable,
 from contextlib import aclosing, suppress
 from itertools import product
 from operator import attrgetter
-from typing import Final, NamedTuple, Protocol, TypeVar, cast
+from typing import Final, NamedTuple, Protocol, cast
 from weakref import WeakSet, WeakValueDictionary
 
 import numpy as np
@@ -88,7 +88,6 @@ class Sized(Protocol):
 
 
 _SIZE: Final[Callable[[Sized], int]] = attrgetter("size_bytes")
-S = TypeVar("S", bound=Sized)
 
 
 class Reader(Protocol):
@@ -460,13 +459,13 @@ class Generation:
             self._derived.move_to_end(key)
         return structure
 
-    def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
+    def derived_now[S: Sized](self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:
             self._derived[key] = make()
         self._derived.move_to_end(key)
         return cast("S", self._derived[key])
 
-    async def derived(self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
+    async def derived[S: Sized](self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
         """Return the structure under ``key``. Of concurrent statements, only one makes it."""
         if key not in self._derived:
             async with self._deriving.setdefault(key, asyncio.Lock()):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Final, Literal, NamedTuple, TypeVar
+from typing import Any, Final, Literal, NamedTuple
 
 from cluster_core.common.types import VIRTUAL_NODES_MAX
 from cluster_core.errors import InvalidRequest
@@ -31,7 +31,6 @@ __all__ = [
     "Subject",
 ]
 
-T = TypeVar("T")
 Neo4jBehaviour = Literal["float-lists", "client-timeout-code", "restricted-writes"]
 
 INDEXES_CEILING: Final = 20_000
@@ -82,7 +81,7 @@ class SettingSpec(NamedTuple):
     """If not 0, a server raises the default to its memory budget divided by this."""
 
 
-def _setting(
+def _setting[T](
     default: T, subject: Subject, name: str = "", budget_divisor: int = 0, **bounds: int
 ) -> T:
     """Declare a field that operators can set. An integer is at least 1 unless ``ge`` is given."""

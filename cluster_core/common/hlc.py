@@ -314,5 +314,5 @@ def _wall_ms_of_rfc3339(text: str) -> int:
     """Return milliseconds since the epoch, rounded down, or -1 for an invalid date."""
     try:
         return (datetime.fromisoformat(text.upper()) - _EPOCH) // timedelta(milliseconds=1)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return -1

@@ -6,17 +6,16 @@ procedures read (``coordinator/statements/reads/procedure_reads.py``).
 
 from collections.abc import Awaitable
 from contextvars import ContextVar
-from typing import Final, TypeVar
+from typing import Final
 
 __all__ = ["in_procedure", "is_in_procedure"]
 
-T = TypeVar("T")
 
 _IS_IN_PROCEDURE: Final = ContextVar("is_in_procedure", default=False)
 is_in_procedure: Final = _IS_IN_PROCEDURE.get
 
 
-async def in_procedure(step: Awaitable[T]) -> T:
+async def in_procedure[T](step: Awaitable[T]) -> T:
     """Await a step of a procedure. The tasks that it starts belong to the procedure too."""
     outer = _IS_IN_PROCEDURE.get()
     _IS_IN_PROCEDURE.set(True)

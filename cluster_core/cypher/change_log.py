@@ -41,6 +41,6 @@ class ChangeLog(Protocol):
         """Return the position after the snapshot's last change."""
         ...
 
-    def after(self, start: Position) -> AsyncGenerator[list[EntityChange], None]:
+    def after(self, start: Position) -> AsyncGenerator[list[EntityChange]]:
         """Yield ordered pages of bounded length. Raises HistoryCollected and HistoryLost."""
         ...

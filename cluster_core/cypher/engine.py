@@ -118,7 +118,7 @@ async def run_fragment(
         return FragmentAnswer("declined")
     try:
         program = await prepare(request.text, limits, functions.database)
-    except (CypherError, TooLarge):  # the coordinator has other procedures, or higher limits
+    except CypherError, TooLarge:  # the coordinator has other procedures, or higher limits
         return FragmentAnswer("declined")
     if not isinstance(program, _QueryProgram):
         raise InvalidRequest("only a query has a fragment")

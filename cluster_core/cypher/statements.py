@@ -78,7 +78,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     notifications: Sequence[Notification] = ()
     has_more: bool = False
     """True in every part of a streamed result but the last. No part is empty."""
-    rest: AsyncGenerator[Table, None] | None = None
+    rest: AsyncGenerator[Table] | None = None
     """In the first part of a streamed result: the other parts. The caller must close it."""
 
 

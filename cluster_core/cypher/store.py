@@ -263,7 +263,7 @@ class Reads(Protocol):
 
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
-    ) -> AsyncGenerator[Sequence[Element], None]:
+    ) -> AsyncGenerator[Sequence[Element]]:
         """Yield non-empty pages of growing size, starting with about ``first`` elements.
 
         Uses a matching index, including a unique one. ``order`` is the store's order, not Cypher's.
@@ -314,7 +314,7 @@ class Reads(Protocol):
 
     def search(
         self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
-    ) -> AsyncGenerator[list[tuple[Element, float]], None]:
+    ) -> AsyncGenerator[list[tuple[Element, float]]]:
         """Yield pages of hits with their scores, best first. Nodes may be unloaded.
 
         ``keep`` counts the bytes that are held, and ``traffic`` the answers to a sharded search.
@@ -330,7 +330,7 @@ class Reads(Protocol):
         *,
         typed: bool = False,
         first: int = 8_192,
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         """Yield the relationships of ``nodes``, which must be distinct, in unordered chunks.
 
         Reads no records and creates no elements. With "both", a self-loop occurs once. With
@@ -607,11 +607,11 @@ class Services(Protocol):
         """Return monotonic seconds, for ``PROFILE``."""
         ...
 
-    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk]:
         """Yield the rows of a file for ``LOAD CSV``. Raises Unreadable and Overloaded."""
         ...
 
-    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+    def read_text(self, url: str) -> AsyncGenerator[str]:
         """Like :meth:`read_csv`, for chunks of the file's text."""
         ...
 

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain, repeat
-from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.ports import HttpGet
@@ -39,7 +39,6 @@ from cluster_core.files.unpacking import (
 __all__ = ["CsvChunk", "CsvFiles", "CsvFormat"]
 
 CsvRow: TypeAlias = list[str | None] | dict[str, str | None]
-T = TypeVar("T")
 
 OPEN_FILES_MAX: Final = 64
 """Files that the statements of one database read or write at a time on a server."""
@@ -80,7 +79,7 @@ class CsvFiles:
         self._get = get
         self._open = 0
 
-    def read(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+    def read(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk]:
         """Yield the rows of a file. The caller must close this.
 
         Raises Overloaded, or Unreadable after all rows that precede the fault.
@@ -88,7 +87,7 @@ class CsvFiles:
         escapes = not self._config.strict_quotes
         return self._chunks(url, lambda source: _ChunkReader(source, name_of(url), format, escapes))
 
-    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+    def read_text(self, url: str) -> AsyncGenerator[str]:
         """Like :meth:`read`, for text in one of the encodings of JSON."""
         return self._chunks(url, lambda source: _TextReader(source, name_of(url)))
 
@@ -111,9 +110,9 @@ class CsvFiles:
             finally:
                 thread.submit(file.close)
 
-    async def _chunks(
+    async def _chunks[T](
         self, url: str, reader_of: Callable[[LocalFile | Download], _Reader[T]]
-    ) -> AsyncGenerator[T, None]:
+    ) -> AsyncGenerator[T]:
         with self._thread() as thread:
             reader = reader_of(source := self._source(url))
             try:
@@ -149,7 +148,7 @@ class CsvFiles:
         return Download(file, self._config, self._get)
 
 
-class _Reader(ABC, Generic[T]):
+class _Reader[T](ABC):
     """The blocking side of one open file. All its methods run in the file's thread."""
 
     def __init__(self, source: LocalFile | Download, name: str) -> None:

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, closing, suppress
 from itertools import repeat
 from operator import add
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 import numpy as np
 
@@ -56,7 +56,6 @@ from cluster_core.scan.tasks import CountResult, CountTask, ScanResult, ScanTask
 
 __all__ = ["CachedGather", "Columns"]
 
-R = TypeVar("R")
 
 TRIAL_PAIRS: Final = 2_000
 """The budget of a task's trial on the store, which then takes about 5 ms."""
@@ -108,7 +107,7 @@ class CachedGather(ScatterGather):
         super().__init__(host, point, limits, deadline)
         self._cache = cache
 
-    async def ask_each(
+    async def ask_each[R](
         self, tasks: Mapping[NodeId, Task], kind: type[R], bytes_left: int = 0
     ) -> list[tuple[NodeId, R]]:
         task = next(iter(tasks.values()), None)

@@ -18,7 +18,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
@@ -52,11 +52,7 @@ class _Response(Protocol):
         """That table, unless the caller has it."""
 
 
-_Question = TypeVar("_Question")
-_ResponseT = TypeVar("_ResponseT", bound=_Response)
-
-
-class Round(Generic[_Question, _ResponseT]):
+class Round[Question, ResponseT: _Response]:
     """One round.
 
     ``questions`` have no confirmed answer yet, ``asked`` are the servers that have not responded,
@@ -65,16 +61,16 @@ class Round(Generic[_Question, _ResponseT]):
 
     __slots__ = ("asked", "began", "others", "questions", "responses", "timers")
 
-    def __init__(self, questions: dict[int, _Question], others: frozenset[NodeId]) -> None:
+    def __init__(self, questions: dict[int, Question], others: frozenset[NodeId]) -> None:
         self.began = asyncio.get_running_loop().time()
         self.timers: list[asyncio.TimerHandle] = []
         self.questions = questions
         self.others = others
         self.asked: set[NodeId] = set()
-        self.responses: dict[NodeId, _ResponseT] = {}
+        self.responses: dict[NodeId, ResponseT] = {}
 
 
-class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
+class QuorumRounds[Question, ResponseT: _Response](ABC):
     """Runs the rounds of one RPC ``method``. A subclass defines its questions and responses."""
 
     def __init__(
@@ -82,7 +78,7 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         router: Router,
         leaders: ConfirmedLeaders,
         method: str,
-        decode: Callable[[bytes], _ResponseT],
+        decode: Callable[[bytes], ResponseT],
     ) -> None:
         self._router = router
         self._host = router.host
@@ -92,38 +88,38 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         self._decode = decode
         self._delays_s: dict[NodeId, float] = {}
         """How long each peer took to respond the last time, or had taken when it was overdue."""
-        self._waiting: dict[int, _Question] = {}
+        self._waiting: dict[int, Question] = {}
         """The questions of the next round."""
-        self._latest: Round[_Question, _ResponseT] | None = None
+        self._latest: Round[Question, ResponseT] | None = None
         """The running round that delays the next one."""
-        self._unsettled: dict[Round[_Question, _ResponseT], None] = {}
+        self._unsettled: dict[Round[Question, ResponseT], None] = {}
         """All rounds that still have questions."""
 
     @abstractmethod
-    def _first_asked(self, questions: dict[int, _Question]) -> frozenset[NodeId]:
+    def _first_asked(self, questions: dict[int, Question]) -> frozenset[NodeId]:
         """The servers to query first."""
 
     @abstractmethod
-    def _request(self, questions: dict[int, _Question], peer: NodeId) -> bytes:
+    def _request(self, questions: dict[int, Question], peer: NodeId) -> bytes:
         """The request for ``peer``."""
 
     @abstractmethod
     def _respond_here(
-        self, questions: dict[int, _Question], give: Callable[[_ResponseT | None], None]
+        self, questions: dict[int, Question], give: Callable[[ResponseT | None], None]
     ) -> None:
         """Pass this server's own response to ``give``, now or later."""
 
     @abstractmethod
     def _resolve(
-        self, round_: Round[_Question, _ResponseT], confirmed: Mapping[GroupId, Leader]
+        self, round_: Round[Question, ResponseT], confirmed: Mapping[GroupId, Leader]
     ) -> None:
         """Complete and remove the questions that the responses so far decide."""
 
     @abstractmethod
-    def _futures(self, question: _Question) -> Iterable[asyncio.Future[Any]]:
+    def _futures(self, question: Question) -> Iterable[asyncio.Future[Any]]:
         """The futures that wait for ``question``."""
 
-    def _next_questions(self) -> dict[int, _Question]:
+    def _next_questions(self) -> dict[int, Question]:
         """Schedule the next round, and return its questions for the caller to add one."""
         if self._host.is_closed or self._router.is_dropped:
             raise self._router.closed_error()
@@ -153,7 +149,7 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
             round_.timers.append(loop.call_later(wait_s, self._overdue, round_))
         self._respond_here(questions, partial(self._take, round_, self._router.node_id))
 
-    def _ask(self, round_: Round[_Question, _ResponseT], peers: frozenset[NodeId]) -> None:
+    def _ask(self, round_: Round[Question, ResponseT], peers: frozenset[NodeId]) -> None:
         deadline = within(PATIENCE_S + self._host.slack_s)
         for peer in sorted(peers):
             request = self._request(round_.questions, peer)
@@ -161,25 +157,25 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
             round_.asked.add(peer)
             response.add_done_callback(partial(self._responded, round_, peer))
 
-    def _overdue(self, round_: Round[_Question, _ResponseT]) -> None:
+    def _overdue(self, round_: Round[Question, ResponseT]) -> None:
         for peer in round_.asked:
             self._delays_s[peer] = max(ASK_OTHERS_S, self._delays_s.get(peer, 0.0))
         self._ask_others(round_)
 
-    def _ask_others(self, round_: Round[_Question, _ResponseT]) -> None:
+    def _ask_others(self, round_: Round[Question, ResponseT]) -> None:
         """Query the remaining servers, because the first are too few or too slow."""
         if round_.questions:
             others, round_.others = round_.others, frozenset()
             self._ask(round_, others)
 
     def _responded(
-        self, round_: Round[_Question, _ResponseT], peer: NodeId, response: asyncio.Future[bytes]
+        self, round_: Round[Question, ResponseT], peer: NodeId, response: asyncio.Future[bytes]
     ) -> None:
         self._delays_s[peer] = response.get_loop().time() - round_.began
         self._take(round_, peer, read_answer(response, self._decode))
 
     def _take(
-        self, round_: Round[_Question, _ResponseT], node: NodeId, response: _ResponseT | None
+        self, round_: Round[Question, ResponseT], node: NodeId, response: ResponseT | None
     ) -> None:
         """Record the response of ``node``, or its failure if ``response`` is None."""
         round_.asked.discard(node)
@@ -189,7 +185,7 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         if round_.questions:
             self._settle(round_)
 
-    def _settle(self, round_: Round[_Question, _ResponseT]) -> None:
+    def _settle(self, round_: Round[Question, ResponseT]) -> None:
         versions = {node: response.version for node, response in round_.responses.items()}
         self._resolve(round_, self._leaders.confirmed(versions))
         if round_.questions and not round_.asked:
@@ -202,7 +198,7 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
                 timer.cancel()
             self._next(round_)
 
-    def _next(self, round_: Round[_Question, _ResponseT]) -> None:
+    def _next(self, round_: Round[Question, ResponseT]) -> None:
         """Let the next round start without waiting for ``round_``."""
         if self._latest is not round_:
             return
@@ -210,7 +206,7 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         if self._waiting:
             asyncio.get_running_loop().call_soon(self._begin)
 
-    def _fail(self, questions: dict[int, _Question], error: KotobaError) -> None:
+    def _fail(self, questions: dict[int, Question], error: KotobaError) -> None:
         for question in questions.values():
             for future in self._futures(question):
                 if not future.done():

@@ -15,7 +15,7 @@ from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, Retr
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.messaging.database_rpc import DatabaseRpc
-from cluster_core.replication.messaging.methods import TEXT, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import TEXT, Codec, Method
 from cluster_core.replication.messaging.rpc import PeerRpc, Rpc
 from cluster_core.replication.replica import Replica
 from cluster_core.topology.placement.table import GroupTable
@@ -239,7 +239,7 @@ class Router:
     async def _leader_or_none(self, group: GroupId, deadline: float) -> NodeId | None:
         try:
             return await self.find_leader(group, deadline)
-        except (NoLeader, Unavailable):
+        except NoLeader, Unavailable:
             return None
 
     def learn(self, group: GroupId, node: NodeId) -> None:
@@ -328,7 +328,7 @@ class Router:
                 leader = await self._endpoint.call(
                     node, _LEADER_OF, group, min(within(1.0), deadline)
                 )
-            except (RetryError, OutcomeUnknown):
+            except RetryError, OutcomeUnknown:
                 continue
             if leader:
                 self._hints[group] = leader
@@ -339,7 +339,7 @@ class Router:
         replica = self.host.replicas.get(group)
         return "" if replica is None or replica.leader is None else replica.leader
 
-    async def call_leader(
+    async def call_leader[RequestT, ResponseT](
         self,
         group: GroupId,
         method: Method[RequestT, ResponseT],
@@ -351,7 +351,7 @@ class Router:
             group, deadline, lambda node: self.rpc.call(node, method, request, deadline)
         )
 
-    async def at_leader(
+    async def at_leader[ResponseT](
         self,
         group: GroupId,
         deadline: float,
@@ -400,7 +400,7 @@ class confirm:  # noqa: N801
         self._evaluation = replica.evaluation
         self._index = replica.raft.last_index
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         return _confirmed(self._replica, self._evaluation, self._index).__await__()
 
 

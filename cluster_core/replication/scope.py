@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
@@ -12,10 +12,8 @@ from cluster_core.replication.locking.claim_table import ClaimTable
 
 __all__ = ["Scope"]
 
-ReplicaT = TypeVar("ReplicaT")
 
-
-class Scope(Generic[ReplicaT]):
+class Scope[ReplicaT]:
     """The local replicas of ``partitions``, their claims, and the barrier that delays responses.
 
     The host keeps ``replicas`` current. Code that looks a group up there cannot reach another

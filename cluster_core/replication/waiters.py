@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 __all__ = ["Waiters", "concurrently", "ignore_outcome"]
 
 PRUNE_MIN: Final = 64
 
-_Told = TypeVar("_Told")
 
-
-class Waiters(list[tuple[int, asyncio.Future[_Told]]]):
+class Waiters[Told](list[tuple[int, asyncio.Future[Told]]]):
     """Futures that wait for one kind of event, each ``at`` a position in its sequence.
 
     A caller gives up by cancelling its future, which is pruned as others are added. So memory stays
@@ -27,18 +25,18 @@ class Waiters(list[tuple[int, asyncio.Future[_Told]]]):
     def __init__(self) -> None:
         self._bound = PRUNE_MIN
 
-    def wait(self, at: int = 0) -> asyncio.Future[_Told]:
-        future: asyncio.Future[_Told] = asyncio.get_running_loop().create_future()
+    def wait(self, at: int = 0) -> asyncio.Future[Told]:
+        future: asyncio.Future[Told] = asyncio.get_running_loop().create_future()
         self.add(at, future)
         return future
 
-    def add(self, at: int, future: asyncio.Future[_Told]) -> None:
+    def add(self, at: int, future: asyncio.Future[Told]) -> None:
         if len(self) >= self._bound:
             self[:] = [one for one in self if not one[1].done()]
             self._bound = max(PRUNE_MIN, 2 * len(self))
         self.append((at, future))
 
-    def tell(self, told: _Told, *, up_to: int = 0) -> None:
+    def tell(self, told: Told, *, up_to: int = 0) -> None:
         """Resolve all futures at positions up to ``up_to`` with ``told``."""
         waiting, self[:] = self[:], ()
         for one in waiting:
@@ -58,7 +56,7 @@ class Waiters(list[tuple[int, asyncio.Future[_Told]]]):
                 future.set_exception(error)
 
 
-async def concurrently(work: Sequence[Awaitable[_Told]]) -> list[_Told]:
+async def concurrently[Told](work: Sequence[Awaitable[Told]]) -> list[Told]:
     """Like ``asyncio.gather``, but a single awaitable runs in the caller's task."""
     if len(work) == 1:
         return [await work[0]]

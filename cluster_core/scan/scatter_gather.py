@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from itertools import filterfalse
 from operator import attrgetter
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -80,9 +80,6 @@ _PATH_BYTES: Final = 300
 _ID: Final = attrgetter("id")
 _TIMESTAMP: Final = attrgetter("timestamp")
 _RECORD: Final = attrgetter("record")
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class Hop(msgspec.Struct, frozen=True, kw_only=True):
@@ -221,7 +218,7 @@ class ScatterGather:
     def node_of(self, partition: int) -> NodeId:
         return self._serving.get(partition) or self._choose((partition,))[partition]
 
-    async def ask(
+    async def ask[R](
         self,
         node: NodeId,
         task: Task,
@@ -261,7 +258,7 @@ class ScatterGather:
         )
         return result
 
-    async def ask_each(
+    async def ask_each[R](
         self, tasks: Mapping[NodeId, Task], kind: type[R], bytes_left: int = 0
     ) -> list[tuple[NodeId, R]]:
         """Run one task per server in parallel. Results are ordered by server name."""
@@ -589,12 +586,8 @@ def as_edge(stored: Stored) -> Edge:
     return entity
 
 
-async def together(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
-    """Run ``calls`` concurrently. On failure, cancel the rest and raise the most relevant error.
-
-    TaskGroup is avoided: before Python 3.13 a failed one leaves its caller marked as cancelled, and
-    in 3.11.2 the next failure or timeout then ends that caller.
-    """
+async def together[R](calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
+    """Run ``calls`` concurrently. On failure, cancel the rest and raise the most relevant error."""
     if len(calls) <= 1:
         return [await call for call in calls]
     tasks = [asyncio.create_task(call) for call in calls]

@@ -164,7 +164,7 @@ async def _owners(seek: Seek, gather: ScatterGather) -> list[tuple[bytes, Digest
 
 async def _matches(
     seek: Seek, owners: list[tuple[bytes, Digest]], gather: ScatterGather, batch_size: int
-) -> AsyncGenerator[list[tuple[bytes, Stored, dict[str, Value]]], None]:
+) -> AsyncGenerator[list[tuple[bytes, Stored, dict[str, Value]]]]:
     """Yield the position, record and properties of the owners that match, in batches."""
     assert seek.query.where is not None
     holds, labels = compile_where(seek.query.where), set(seek.query.labels)

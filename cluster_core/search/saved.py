@@ -93,7 +93,7 @@ class SavedCopies:
             rows = manifest.rows._replace(watermark=watermark)
             _write_manifest(folder / "manifest.new", msgspec.structs.replace(manifest, rows=rows))
             (folder / "manifest.new").replace(folder / "manifest")
-        except (OSError, ValueError, msgspec.DecodeError):
+        except OSError, ValueError, msgspec.DecodeError:
             return False
         return True
 

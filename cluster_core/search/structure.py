@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import ClassVar, Final, NamedTuple, Protocol, TypeVar
+from typing import ClassVar, Final, NamedTuple, Protocol
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.graph.model.values import Value
@@ -26,9 +26,6 @@ from cluster_core.search.conditions import Condition
 from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["NO_COUNTS", "Counts", "Hits", "Structure", "sum_of"]
-
-Entry = TypeVar("Entry")
-Query = TypeVar("Query")
 
 
 class Hits(NamedTuple):
@@ -61,7 +58,7 @@ def sum_of(parts: Sequence[Counts]) -> Counts:
     return Counts(list(map(sum, primary)), list(map(sum, secondary)), words)
 
 
-class Structure(Protocol[Entry, Query]):
+class Structure[Entry, Query](Protocol):
     """The searchable content of one index."""
 
     saves_maintenance: ClassVar[bool]

@@ -101,7 +101,9 @@ class Graph:
         if len(found) == 1:
             return found[0].keys.view(np.int64)
         keys = np.concatenate([EMPTY, *(it.keys.view(np.int64) for it in found)])
-        return keys.take(np.concatenate([EMPTY, *(it.distances for it in found)]).argsort())
+        distances = np.concatenate([EMPTY, *(it.distances for it in found)])
+        nearest: Array = keys.take(distances.argsort())
+        return nearest
 
     def nearest_to_each(self, vectors: Array, count: int) -> Array:
         """Return a row of keys for each vector, as :meth:`nearest` would. A gap is -1."""

@@ -8,11 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias
 
 __all__ = ["SearchRuntime", "Spend", "Workers", "unmetered"]
 
-T = TypeVar("T")
 
 INLINE_US_MAX: Final = 2_000
 """Shorter work runs on the event loop, like any other slice of a statement."""
@@ -62,13 +61,13 @@ class Workers:
         self._foreground = ThreadPoolExecutor(_FOREGROUND_THREADS, "search")
         self._background = ThreadPoolExecutor(1, "search maintenance")
 
-    async def foreground(self, work: Callable[[], T], cost_us: float = float("inf")) -> T:
+    async def foreground[T](self, work: Callable[[], T], cost_us: float = float("inf")) -> T:
         """Run work that a statement may be waiting for."""
         if cost_us <= INLINE_US_MAX or not self._has_threads:
             return work()
         return await asyncio.get_running_loop().run_in_executor(self._foreground, work)
 
-    async def search(self, work: Callable[[Spend], T], cost_us: float) -> T:
+    async def search[T](self, work: Callable[[Spend], T], cost_us: float) -> T:
         """Run a search, which may be started twice. It stops soon after this call is cancelled."""
         if not self._has_threads:
             return work(unmetered)
@@ -81,7 +80,7 @@ class Workers:
         finally:
             meter.allowance_us = 0
 
-    async def background(self, work: Callable[[], T]) -> T:
+    async def background[T](self, work: Callable[[], T]) -> T:
         """Run maintenance or file work. Calls run one at a time, in order, even if cancelled."""
         if not self._has_threads:
             await asyncio.sleep(0)

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -54,8 +54,6 @@ USAGE_S: Final = 0.5
 
 _REPORT: Final = Method("examination.report", EMPTY, Report, timeless=True)
 _LACKS_DISK: Final = Method("examination.cache_lacks_disk", EMPTY, bool)
-
-T = TypeVar("T")
 
 
 class _Lacking(NamedTuple):
@@ -300,7 +298,7 @@ async def _constraints(database: Database) -> list[IndexStatus]:
     return await database.indexes.progress.statuses(list(filter(is_constraint, changing)))
 
 
-async def _in_time(answer: Awaitable[T], deadline: float) -> T | None:
+async def _in_time[T](answer: Awaitable[T], deadline: float) -> T | None:
     """Await a response; return None if it is late, an error or unreadable."""
     try:
         async with asyncio.timeout_at(deadline):

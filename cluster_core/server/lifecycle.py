@@ -14,7 +14,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.servers.identity import Identity
@@ -87,7 +87,6 @@ __all__ = ["Lifecycle"]
 
 log = logging.getLogger("kotoba.cluster")
 
-T = TypeVar("T")
 
 REMOVED: Final = (
     "this server was removed from its cluster and no longer serves; to rejoin, start it with an "
@@ -337,7 +336,7 @@ class Lifecycle:
                 self._note_trouble(error, "the store cannot be replaced yet: %s")
             await asyncio.sleep(self.config.storage.reopen_after_ms / 1000)
 
-    async def retry_read(self, deadline: float, read: Callable[[Server], Awaitable[T]]) -> T:
+    async def retry_read[T](self, deadline: float, read: Callable[[Server], Awaitable[T]]) -> T:
         """Run ``read``, and again if it meets damage or the store is being replaced: other replicas
         serve it then."""
         while True:
@@ -349,7 +348,7 @@ class Lifecycle:
                 node.host.check_storage()
                 if node.host.storage_error is None or _is_over(deadline):
                     raise
-            except (RetryError, OutcomeUnknown):
+            except RetryError, OutcomeUnknown:
                 is_same = self._is_serving and self._node is node
                 if not self.authentication.is_retaining or is_same or _is_over(deadline):
                     raise

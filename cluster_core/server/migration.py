@@ -197,7 +197,7 @@ def _locked(folder: Path) -> Iterator[None]:
     with open(folder / "LOCK", "ab") as file:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             raise FolderInUse("another process uses the data folder") from None
         yield
 

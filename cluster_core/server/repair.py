@@ -154,7 +154,7 @@ class StoreRepair:
         for address in dict.fromkeys([*self._searchers, *_addresses(identity), *self._peers]):
             try:
                 await self._transport.call(address, REPLACE, request, timeout=_CALL_TIMEOUT_S)
-            except (InvalidRequest, InternalError):  # the call is unknown there
+            except InvalidRequest, InternalError:  # the call is unknown there
                 obstacle = "the other servers run an older release, which cannot repair it"
             except Refused as error:
                 obstacle = error.detail
@@ -276,7 +276,7 @@ class Replacements:
             raise Refused(f"the certificate is that of {certified}, not of {request.name}")
         try:
             return await self._meta.ask(_DECIDE, body, within(_QUORUM_CHECK_S + 1))
-        except (Refused, InternalError):
+        except Refused, InternalError:
             raise
         except KotobaError:
             raise Refused("the other servers have no quorum without it") from None

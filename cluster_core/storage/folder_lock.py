@@ -69,6 +69,6 @@ def _is_rocksdb_unlocked(folder: str | os.PathLike[str]) -> bool:
     with suppress(OSError), open(os.path.join(folder, "LOCK"), "rb+") as file:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return False
     return True

@@ -124,7 +124,7 @@ def _has_hole_in_log(scratch: Path) -> bool:
         for name in filter(is_wal, inventory.files):
             if name != newest:
                 sum(inventory.verify(name))
-    except (StorageFailed, OSError):
+    except StorageFailed, OSError:
         return True
     return False
 

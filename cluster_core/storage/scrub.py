@@ -62,7 +62,7 @@ class Scrubber:
         self._scrub = scrub
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="scrub")
         self._work: Future[None] | None = None
-        self._pass: Generator[int, None, None] | None = None
+        self._pass: Generator[int] | None = None
         self._allowance = 0.0
         self._stepped_at: float | None = None
         self._record_at = 0.0
@@ -151,7 +151,7 @@ class Scrubber:
             self._allowance -= size
             self._scrub.verified_bytes += size
 
-    def _verify_all(self) -> Generator[int, None, None]:
+    def _verify_all(self) -> Generator[int]:
         for name in sorted(self._inventory.files):
             try:
                 yield from self._inventory.verify(name, uncached=True)

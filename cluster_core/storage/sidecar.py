@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from zlib import crc32
 
 import msgspec
@@ -28,7 +28,6 @@ __all__ = [
 
 log = logging.getLogger("kotoba.storage")
 
-T = TypeVar("T")
 
 WATERMARK: Final = "sync.watermark"
 INVENTORY: Final = "files.checksums"
@@ -45,7 +44,7 @@ def encode_sidecar(value: object) -> bytes:
     return crc32(body).to_bytes(_CRC_BYTES, "big") + body
 
 
-def read_sidecar(path: Path, kind: type[T]) -> T | None:
+def read_sidecar[T](path: Path, kind: type[T]) -> T | None:
     """The value in ``path``, or None if the file is missing or damaged."""
     try:
         content = path.read_bytes()
@@ -53,7 +52,7 @@ def read_sidecar(path: Path, kind: type[T]) -> T | None:
         if crc32(body) != int.from_bytes(checksum, "big"):
             return None
         return msgspec.msgpack.decode(body, type=kind)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
 
 

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 import msgspec
 
@@ -122,7 +122,6 @@ RESOLUTIONS_IN_FLIGHT: Final = 4
 FIND_LEADER_S: Final = 0.5
 """Maximum wait for a participant's leader before the whole transaction is retried."""
 
-_Blocked = TypeVar("_Blocked")
 
 _encode = encode_message
 _decode_prepare = message_decoder(PrepareRequest)
@@ -160,9 +159,9 @@ async def find_leaders(
     return await router.leaders(sorted(groups), soon)
 
 
-async def unblocked(
-    blocked: dict[_Blocked, asyncio.Future[None]], deadline: float, slack_s: float
-) -> list[_Blocked]:
+async def unblocked[Blocked](
+    blocked: dict[Blocked, asyncio.Future[None]], deadline: float, slack_s: float
+) -> list[Blocked]:
     """Wait briefly for the release of locks, and return the keys whose lock was released."""
     lose_priority()
     patience_s = max(0.0, min(LOCK_WAIT_S + slack_s, deadline - asyncio.get_running_loop().time()))

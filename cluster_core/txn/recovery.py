@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -81,8 +81,6 @@ idempotency records, and reading them at once would delay heartbeats by half a s
 
 WALK_SHARE: Final = 0.1
 """The most time that the scans of huge tables take, also on an idle server."""
-
-_Found = TypeVar("_Found")
 
 
 _DECIDE: Final = Method("txn.decide", DecideRequest, Decision)
@@ -311,8 +309,8 @@ class Recovery:
         leaders = await find_leaders(self._router, groups, self._deadline())
         return {group for group, node in leaders.items() if node is not None}
 
-    async def _in_turn(
-        self, recover: Callable[[_Found], Awaitable[None]], found: Sequence[_Found]
+    async def _in_turn[Found](
+        self, recover: Callable[[Found], Awaitable[None]], found: Sequence[Found]
     ) -> None:
         """Apply ``recover`` to the first ``RECOVER_MAX`` items, with bounded concurrency."""
         waiting = deque(found[:RECOVER_MAX])
@@ -405,7 +403,7 @@ class Recovery:
         return in_ms(self._config.limits.timeout_ms)
 
 
-async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes]]:
     """Yield the applied transaction records, with pauses, skipping those deleted meanwhile."""
     time_slice = TimeSlice(PAUSE_AFTER)
     for key in list(replica.records):
@@ -415,9 +413,7 @@ async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], 
         await time_slice.spend(1)
 
 
-async def walk(
-    replica: Replica, table: bytes, pacer: Pacer
-) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def walk(replica: Replica, table: bytes, pacer: Pacer) -> AsyncGenerator[tuple[bytes, bytes]]:
     """Yield the applied pairs of a table or key prefix as of now, with pauses."""
     clock = asyncio.get_running_loop().time
     scan = replica.scan(table)

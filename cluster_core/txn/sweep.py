@@ -172,7 +172,7 @@ class Sweep:
     async def _forget_among(
         self,
         replica: Replica,
-        pairs: AsyncGenerator[_Pair, None],
+        pairs: AsyncGenerator[_Pair],
         is_gone: Callable[[bytes], bool],
         horizon: Timestamp = 0,
     ) -> None:
@@ -210,7 +210,7 @@ class Sweep:
 
 async def _expired(
     replica: Replica, oldest: Timestamp, held: Counter[bytes], pacer: Pacer
-) -> AsyncGenerator[_Pair, None]:
+) -> AsyncGenerator[_Pair]:
     """Yield the idempotency records written before ``oldest``, and count the rest in ``held``.
 
     A batch's responses are yielded before the record that leads to them, and only if all expired.

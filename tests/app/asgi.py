@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from kotoba_server.gateway.main import Gateway
 
@@ -44,10 +44,7 @@ async def send_http(
     return sent
 
 
-T = TypeVar("T")
-
-
-async def while_others_run(work: Coroutine[Any, Any, T], *, turns_min: int = 10) -> T:
+async def while_others_run[T](work: Coroutine[Any, Any, T], *, turns_min: int = 10) -> T:
     """Return the result of ``work``, and check that it yielded to other tasks."""
     task = asyncio.ensure_future(work)
     turns = 0

@@ -1,4 +1,4 @@
-"""Tests that a named authority needs no key usage, which Python demands by default from 3.13."""
+"""Tests that a named authority needs no key usage, which Python demands by default."""
 
 import ssl
 

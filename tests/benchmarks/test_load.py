@@ -114,5 +114,5 @@ async def _answer(
             asked.append(head.split(b"\r\n")[0])
             status = choice([b"200 OK", b"503 Service Unavailable"])
             writer.write(b"HTTP/1.1 " + status + b"\r\nContent-Length: 2\r\n\r\n{}")
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         writer.close()

@@ -59,7 +59,6 @@ def pack(folder: Path) -> Path:
 def install(archive: Path, modules: Path) -> None:
     modules.mkdir()
     with tarfile.open(archive) as packed:
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         packed.extractall(modules)
     (modules / "package").rename(modules / "kotoba-client")
     for name in ("@types", "undici-types", "ws"):

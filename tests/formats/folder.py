@@ -281,7 +281,6 @@ def _with_named_floats(value: Any) -> Any:
 
 def unpack(name: str, folder: Path) -> Path:
     with tarfile.open(KEPT / f"{name}.tar.gz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)
     return folder
 

@@ -77,7 +77,7 @@ def uv(*arguments: str | Path, text: str = "") -> str:
 
 
 def resolve(*lines: str, options: tuple[str, ...] = ()) -> str:
-    plain = ("--no-header", "--no-annotate", "--no-strip-extras", "--python-version=3.12")
+    plain = ("--no-header", "--no-annotate", "--no-strip-extras", "--python-version=3.14")
     return uv("pip", "compile", *plain, *options, "-", text="\n".join(lines))
 
 

@@ -40,7 +40,7 @@ def use_the_python_of_the_system(shell: Shell) -> None:
     shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS; PATH={SYSTEM_PATH}")
     # Newer releases of pip apply only the second variable to build requirements.
     shell.do("export PIP_CONSTRAINT=$PWD/constraints.txt PIP_BUILD_CONSTRAINT=$PWD/constraints.txt")
-    if shell.run("python3 -c 'import ensurepip, tomllib'"):
+    if shell.run("python3.14 -c 'import ensurepip'"):
         missing("system-python")
 
 
@@ -84,7 +84,7 @@ def test_make_runs_the_demo_and_a_cluster(shell: Shell) -> None:
 def test_the_client_for_python_and_the_generator_come_without_the_database(shell: Shell) -> None:
     (client,) = first_commands(ROOT / "clients/python/README.md")
     generator, *_ = first_commands(ROOT / "clients/other-languages.md")
-    shell.do("python3 -m venv ../own && . ../own/bin/activate")
+    shell.do("python3.14 -m venv ../own && . ../own/bin/activate")
     do(shell, client)
     shell.do("python -I -c 'import kotoba_client' && ! command -v kotoba-cluster")
     do(shell, generator)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from neo4j import GraphDatabase
 
@@ -37,8 +37,6 @@ __all__ = [
 _RACES_MAX: Final = 8
 _SETTINGS: Final = {"server.memory.pagecache.size": "128m", "dbms.cypher.min_replan_interval": "1h"}
 _PROGRESS_S: Final = 15
-
-_Sent = TypeVar("_Sent")
 
 
 def record(
@@ -161,7 +159,7 @@ def compare(cases: Sequence[Case], recording: Recording, url: str) -> Iterator[D
             yield from differences(case, recording.get(case), database.run(case))
 
 
-def by_graph(cases: Sequence[_Sent], server: str, noun: str = "cases") -> Iterator[_Sent]:
+def by_graph[Sent](cases: Sequence[Sent], server: str, noun: str = "cases") -> Iterator[Sent]:
     """Yield the cases in the order that needs the fewest loads, and print the progress."""
     due = 0.0
     for done, case in enumerate(sorted(cases, key=lambda c: (c.graph.schema, c.graph.data))):

@@ -191,7 +191,7 @@ class _Client:
         call = self.recorder.begin()
         try:
             answer = await self._attempt("GET", f"/v1/nodes/{vertex.cid}", None, {})
-        except (_Unsure, _NotExecuted):
+        except _Unsure, _NotExecuted:
             return False
         output = None
         if answer.status_code != httpx.codes.NOT_FOUND:

@@ -216,7 +216,7 @@ def unpack(
         if data[0] & 0xF0 != _STRUCTURE:
             raise Violation("A message must be a structure")
         return (yield from _unpack(data, revive, claim, values_max))
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         raise Violation("A message ends in the middle of a value") from None
     except UnicodeDecodeError:
         raise Violation("A string is not UTF-8") from None

@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from hashlib import sha256
 from types import TracebackType
-from typing import Any, Final, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, cast
 
 import httpx
 import orjson
@@ -36,8 +36,6 @@ _ANSWER_S: Final = 60.0
 """The longest time that a server spends on a request; each request sets its own timeout."""
 _TOLD_AFTER_S: Final = 5.0
 """Time without any success before the user is told. An election takes less."""
-
-T = TypeVar("T")
 
 
 class GaveUp(CommandFailed):
@@ -231,7 +229,7 @@ async def together(works: Iterable[Coroutine[Any, Any, None]]) -> None:
         raise failures.exceptions[0] from None
 
 
-async def one_ahead(items: AsyncIterator[T]) -> AsyncIterator[T]:
+async def one_ahead[T](items: AsyncIterator[T]) -> AsyncIterator[T]:
     """Yield ``items``, prefetching the next one while the current one is processed."""
     ended = object()
     coming = asyncio.ensure_future(anext(items, ended))

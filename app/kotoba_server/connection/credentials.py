@@ -44,6 +44,6 @@ def ask_password(prompt: str, hint: str) -> str:
             return getpass.getpass(prompt)
     except getpass.GetPassWarning:
         why = "there is no terminal to ask for a password"
-    except (EOFError, UnicodeError):
+    except EOFError, UnicodeError:
         why = "no password was read"
     raise CommandFailed(f"{why}; {hint}", exit_code=2)

@@ -41,7 +41,7 @@ def read_json(text: str) -> Any:
             orjson.dumps(document)  # Python's own limit differs between its versions
     except json.JSONDecodeError as error:
         raise NotJson(f"no JSON: {error}") from None
-    except (RecursionError, orjson.JSONEncodeError):
+    except RecursionError, orjson.JSONEncodeError:
         raise BadJson("lists or objects are nested too deeply") from None
     return document
 

@@ -29,5 +29,5 @@ def trust(authorities: Path) -> None:
     except OSError as error:  # includes SSLError
         why = "it has no certificate in PEM" if isinstance(error, ssl.SSLError) else error.strerror
         raise CommandFailed(f"--tls-ca: cannot use {authorities}: {why}", exit_code=2) from None
-    # From Python 3.13, this flag refuses a root without key usage, as `openssl req -x509` makes it.
+    # This flag refuses a root without key usage, as `openssl req -x509` makes it.
     _context().verify_flags &= ~ssl.VERIFY_X509_STRICT

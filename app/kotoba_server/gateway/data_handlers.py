@@ -7,7 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
@@ -91,7 +91,6 @@ if TYPE_CHECKING:
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "options_of"]
 
-P = TypeVar("P", WriteParameters, BatchParameters, TransactionParameters)
 
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
 _READ_DEFAULTS: Final = NodeParameters()
@@ -349,7 +348,9 @@ def _require_primary(result: CypherResult) -> None:
 _cached_parameters: Final = lru_cache(maxsize=256)(parameters_of)
 
 
-def _write_parameters(query_string: bytes, model: type[P]) -> P:
+def _write_parameters[P: (WriteParameters, BatchParameters, TransactionParameters)](
+    query_string: bytes, model: type[P]
+) -> P:
     """Parse the query string of a write. Clients repeat it, so the cache saves 7 µs."""
     if len(query_string) <= CACHED_BYTES_MAX:
         return cast("P", _cached_parameters(query_string, model))

@@ -6,7 +6,7 @@ They need no FastAPI, so a server can respond before it has loaded that.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from starlette.types import Receive, Scope
@@ -27,7 +27,6 @@ __all__ = [
     "unless_unavailable",
 ]
 
-G = TypeVar("G", bound=Graph)
 
 RETRY_AFTER: Final = (b"retry-after", b"1")
 _REPORTED_LIMITS: Final = (
@@ -62,7 +61,7 @@ class StatusHandlers:
         return readiness_response(await as_seen(self._cluster, scope).readiness())
 
 
-def as_seen(served: G, scope: Scope) -> G:
+def as_seen[G: Graph](served: G, scope: Scope) -> G:
     """Return a view of ``served`` that reports only what the request's principal may see."""
     identity = caller_of(scope).identity
     return served if identity.sees_all and not identity.policies else served.seen_by(identity)

@@ -64,8 +64,8 @@ async def http_get(
 def trust_also(authorities: Path) -> ssl.SSLContext:
     """Return a context that trusts the certificates of a PEM file, and the system's.
 
-    It verifies alike on every Python. From 3.13, the default accepts an intermediate authority
-    alone, but refuses a root without key usage, as ``openssl req -x509`` makes it.
+    Python's default accepts an intermediate authority alone, but refuses a root without key usage,
+    as ``openssl req -x509`` makes it.
     """
     context = ssl.create_default_context()
     context.load_verify_locations(authorities)

@@ -90,5 +90,5 @@ def _refusal(status: int, body: bytes) -> KotobaError:
 def _detail(body: bytes) -> str | None:
     try:
         return str(orjson.loads(body[:10_000])["detail"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None

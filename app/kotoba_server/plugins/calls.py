@@ -73,7 +73,7 @@ class _Proxy:
 
     async def pages(
         self, call: Invocation, rows: Sequence[Sequence[Datum]]
-    ) -> AsyncGenerator[list[Datum], None]:
+    ) -> AsyncGenerator[list[Datum]]:
         if message := self._fatal.get(call.meter):
             raise ProcedureCallFailed(message)
         lose_priority()
@@ -87,7 +87,7 @@ class _Proxy:
 
     async def _converse(
         self, call: Invocation, codec: Codec, start: Start
-    ) -> AsyncGenerator[list[Datum], None]:
+    ) -> AsyncGenerator[list[Datum]]:
         store = call.store.uncached if isinstance(call.store, CachedStore) else call.store
         async with self._pool.lease(store) as worker:
             try:

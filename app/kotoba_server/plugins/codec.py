@@ -32,7 +32,7 @@ class Codec:
         self._sent: dict[tuple[int, str], Element] = {}
         self._copies: dict[Element, msgpack.Ext] = {}
 
-    async def pages(self, rows: Sequence[Sequence[Datum]]) -> AsyncGenerator[list[Raw], None]:
+    async def pages(self, rows: Sequence[Sequence[Datum]]) -> AsyncGenerator[list[Raw]]:
         """Encode rows, and yield those of one message at a time."""
         encode = msgpack.Encoder(enc_hook=self._to_extension).encode
         if not WITH_ELEMENTS.isdisjoint(map(type, chain.from_iterable(rows))):

@@ -99,7 +99,7 @@ class PluginProcess:
             self._measure()
             if not self._is_stopping:
                 return reply
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             self._is_stopping = True
         except BaseException:  # An unread reply would answer the next request.
             self.stop("its statement has ended")
@@ -173,7 +173,7 @@ class PluginProcess:
         """Make the caches give way. A slow leak must not creep into the margin of small work."""
         try:
             self._memory.reserve("plugins", growth_bytes).release()
-        except (Overloaded, TooLarge):
+        except Overloaded, TooLarge:
             return False
         return growth_bytes <= self._memory.attainable_bytes
 

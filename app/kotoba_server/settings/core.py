@@ -17,7 +17,6 @@ from typing import (
     Any,
     Final,
     NamedTuple,
-    TypeVar,
     get_origin,
     get_type_hints,
 )
@@ -40,7 +39,6 @@ __all__ = [
 ]
 
 DEFAULTS: Final = ClusterConfig()
-_Section = TypeVar("_Section")
 
 
 def setting_field(default: Any, subject: Subject, budget_divisor: int = 0, **arguments: Any) -> Any:
@@ -129,7 +127,7 @@ def config_with(values: Mapping[str, Any]) -> ClusterConfig:
     return _replaced(DEFAULTS, values)
 
 
-def _replaced(section: _Section, values: Mapping[str, Any]) -> _Section:
+def _replaced[Section](section: Section, values: Mapping[str, Any]) -> Section:
     """Replace all fields of a section in one step, because they may depend on each other."""
     own: dict[str, Any] = {}
     nested: dict[str, dict[str, Any]] = {}

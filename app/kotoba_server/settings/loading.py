@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import SecretStr, ValidationError
 from pydantic_settings import BaseSettings
@@ -14,10 +14,8 @@ from kotoba_server.settings.model import NodeSettings
 
 __all__ = ["child_environment", "load_settings", "variables_of"]
 
-S = TypeVar("S", bound=BaseSettings)
 
-
-def load_settings(cls: type[S], given: Mapping[str, Any]) -> S:
+def load_settings[S: BaseSettings](cls: type[S], given: Mapping[str, Any]) -> S:
     """Load each setting from ``given`` unless it is None, else from the environment or its default.
 
     Raises :class:`SettingError` for the first invalid setting.

@@ -108,7 +108,7 @@ class SharedFolder:
         """Return False if the folder was moved or deleted since ``file`` was opened."""
         try:
             return os.path.samestat(os.stat(self.state / name), os.fstat(file.fileno()))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
 
     def is_stopping(self) -> bool:

@@ -124,7 +124,7 @@ def _reason(body: bytes) -> str:
     """Return the detail of a problem document, or the start of any other body."""
     try:
         return str(orjson.loads(body)["detail"])
-    except (orjson.JSONDecodeError, KeyError):
+    except orjson.JSONDecodeError, KeyError:
         return repr(body[:100])
 
 

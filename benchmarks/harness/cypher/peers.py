@@ -209,7 +209,7 @@ class ArcadeDB:
         while self._process.poll() is None and time.monotonic() < deadline:
             try:
                 self._http.post("/api/v1/server", {"command": "list databases"})
-            except (ConnectionError, Refused):
+            except ConnectionError, Refused:
                 time.sleep(0.2)
             else:
                 return

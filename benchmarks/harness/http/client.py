@@ -95,7 +95,7 @@ class _Load:
                 continue
             try:
                 await self._requests(reader, writer)
-            except (OSError, asyncio.IncompleteReadError, ValueError):
+            except OSError, asyncio.IncompleteReadError, ValueError:
                 self.broken += 1
             finally:
                 writer.close()

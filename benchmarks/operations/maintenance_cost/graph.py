@@ -126,7 +126,8 @@ def _relationships(counts: dict[str, int]) -> dict[str, Table]:
         return lambda rows: (products * _uniform(seed, rows) ** 2).astype(np.int64)
 
     def nearby(rows: Array) -> Array:
-        return (rows // 4 + _integers("offset", 1, 21)(rows)) % products
+        chosen: Array = (rows // 4 + _integers("offset", 1, 21)(rows)) % products
+        return chosen
 
     def outgoing(source: str, degree: float, label: str, **columns: Column) -> Table:
         columns = {"source": lambda rows: (rows // degree).astype(np.int64), **columns}

@@ -14,7 +14,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from benchmarks.harness.cypher.database import Database, Refused, Rows
 from benchmarks.harness.cypher.kotoba import KotobaOverBolt
@@ -27,7 +27,6 @@ __all__ = ["OURS", "Plan", "Results", "Series", "are_equal", "run"]
 OURS: Final = "Kotoba"
 _RUNS_MIN: Final = 3
 """Each database runs a statement at least this often, and these answers are compared."""
-_D = TypeVar("_D", bound=Database)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +79,7 @@ def run(
     tables, customers = cache(partial(generate, plan.scale)), sizes(plan.scale)["Customer"]
     with ExitStack() as stack:
 
-        def loaded(name: str, create: Callable[[Path], _D]) -> _D:
+        def loaded[D: Database](name: str, create: Callable[[Path], D]) -> D:
             home = folder.absolute() / f"shop-{plan.scale:g}" / name
             marker = home / "loaded"
             if not marker.exists():

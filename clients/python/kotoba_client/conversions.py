@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from kotoba_client.arrow import arrow_table
 from kotoba_client.column_types import column_type
@@ -17,7 +17,6 @@ from kotoba_client.previews import ROWS_MAX, Chain, Element, Preview
 
 __all__ = ["Columns", "Convertible", "RowList", "notation"]
 
-T = TypeVar("T")
 
 Columns: TypeAlias = dict[str, list[Any]]
 
@@ -79,7 +78,7 @@ class Convertible:
         return networkx_graph(self._values(), key, flat)
 
 
-class RowList(list[T], Convertible):
+class RowList[T](list[T], Convertible):
     """A list of nodes or edges, or of rows that hold one. Each property converts to a column.
 
     The names of the other columns, such as ``_cid``, start with an underscore.

@@ -356,7 +356,7 @@ def error_of_answer(status: int, content: bytes, retry_after: str = "") -> Probl
     }
     try:
         problem = msgspec.convert({**known, **msgspec.json.decode(content)}, Problem)
-    except (msgspec.DecodeError, UnicodeDecodeError, TypeError):
+    except msgspec.DecodeError, UnicodeDecodeError, TypeError:
         problem = msgspec.convert(known, Problem)
     return error_of(problem, _seconds(retry_after))
 

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 import msgspec
 
 from kotoba_client.models import Statistics
 
 __all__ = ["Page", "read_page"]
 
-T = TypeVar("T")
 
-
-class Page(msgspec.Struct, Generic[T], frozen=True, kw_only=True):
+class Page[T](msgspec.Struct, frozen=True, kw_only=True):
     rows: list[T]
     cursor: str | None
     """Cursor for the next page of the same snapshot, or None on the last page."""
@@ -25,5 +21,5 @@ class Page(msgspec.Struct, Generic[T], frozen=True, kw_only=True):
     statistics: Statistics
 
 
-def read_page(content: bytes, row: type[T]) -> Page[T]:
+def read_page[T](content: bytes, row: type[T]) -> Page[T]:
     return msgspec.json.decode(content, type=Page[row])  # type: ignore[valid-type]

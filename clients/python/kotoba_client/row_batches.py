@@ -92,7 +92,8 @@ def comparable(value: Any) -> Hashable:
 
 
 def _hashable(value: Any) -> Hashable:
-    return value if isinstance(value, Hashable) else (type(value), repr(value))
+    kind: type = type(value)
+    return value if isinstance(value, Hashable) else (kind, repr(value))
 
 
 def by_column(frame: Frame, name: str) -> list[int]:

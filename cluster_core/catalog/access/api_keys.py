@@ -29,7 +29,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.security.principals import ALL_DATABASES, UNRESTRICTED, Principal
 from cluster_core.common.types import Digest, NodeId, Timestamp
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
-from cluster_core.replication.messaging.methods import TEXT, Method, RequestT
+from cluster_core.replication.messaging.methods import TEXT, Method
 
 __all__ = [
     "ANONYMOUS",
@@ -150,7 +150,7 @@ class ApiKeys:
         accounts = (await self._table.read(deadline)).accounts
         return {limited.key.id: limited.databases for limited in accounts.limited_keys}
 
-    async def _ask_for_change(
+    async def _ask_for_change[RequestT](
         self, method: Method[RequestT, _Changed], request: RequestT, deadline: float
     ) -> ApiKey:
         """Commit a change and adopt it at once, so that a new key works on this server."""

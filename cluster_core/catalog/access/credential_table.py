@@ -24,7 +24,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -55,7 +55,6 @@ __all__ = ["ACCOUNTS_BYTES_MAX", "ASK_TIMEOUT_S", "CredentialTable", "Table", "s
 
 log = logging.getLogger("kotoba.keys")
 
-T = TypeVar("T")
 
 ACCOUNTS_BYTES_MAX: Final = 512 << 10
 """Bounds the privileges and memberships, of 20 to 50 bytes each, which have no other limit."""
@@ -335,7 +334,7 @@ class CredentialTable:
         except _Outdated:
             return None
 
-    async def commit(
+    async def commit[T](
         self,
         change: Callable[[Table], tuple[T, Credentials]],
         inert_users: tuple[User, ...] | None = None,

@@ -31,7 +31,7 @@ from cluster_core.graph.indexes.definitions import (
     has_rule,
     name_of,
 )
-from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
@@ -242,7 +242,7 @@ class IndexProgress:
         answers = await self._ask_all(_SCANNED, None)
         return [one for answer in answers for one in answer]
 
-    async def _ask_all(
+    async def _ask_all[RequestT, ResponseT](
         self, method: Method[RequestT, ResponseT], request: RequestT
     ) -> list[ResponseT]:
         """Return the responses of this server and of all reachable peers."""

@@ -160,14 +160,14 @@ class DataFile:
 
     # Reading. All of it raises CacheFailed.
 
-    async def read(self, extents: Sequence[Extent]) -> AsyncGenerator[bytes, None]:
+    async def read(self, extents: Sequence[Extent]) -> AsyncGenerator[bytes]:
         """Yield the content of each extent. The caller makes room for what it keeps."""
         for some in _transfers(extents):
             contents = await self._folder.reading(partial(self._contents, some))
             for extent, content in zip(some, contents, strict=True):
                 yield self._verified(extent, content)
 
-    async def consume(self, extents: Sequence[Extent]) -> AsyncGenerator[bytes, None]:
+    async def consume(self, extents: Sequence[Extent]) -> AsyncGenerator[bytes]:
         """Like :meth:`read` for the last time, which frees the disk space of the extents."""
         for transfer in _transfers(extents):
             contents = [content async for content in self.read(transfer)]

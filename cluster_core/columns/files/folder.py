@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from copy import copy
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from cluster_core.storage.database_folders import database_folder, databases_in
 from cluster_core.storage.reserve import free_bytes
@@ -27,7 +27,6 @@ from cluster_core.storage.sidecar import read_sidecar, write_sidecar
 
 __all__ = ["DiskFolder", "File", "Folder", "MemoryFolder"]
 
-T = TypeVar("T")
 
 _MANIFEST: Final = "manifest"
 _OWN_NAME: Final = re.compile(r"manifest(\.new)?|scratch|[0-9]+\.data")
@@ -67,10 +66,10 @@ class Folder(ABC):
         """Return the databases that may have files in a subfolder."""
 
     @abstractmethod
-    async def reading(self, work: Callable[[], T]) -> T: ...
+    async def reading[T](self, work: Callable[[], T]) -> T: ...
 
     @abstractmethod
-    async def writing(self, work: Callable[[], T]) -> T:
+    async def writing[T](self, work: Callable[[], T]) -> T:
         """Calls run one at a time and in order, even if their callers are cancelled."""
 
     @abstractmethod
@@ -165,10 +164,10 @@ class DiskFolder(Folder):
     def databases(self) -> list[int]:
         return databases_in(self._root)
 
-    async def reading(self, work: Callable[[], T]) -> T:
+    async def reading[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._readers, work)
 
-    async def writing(self, work: Callable[[], T]) -> T:
+    async def writing[T](self, work: Callable[[], T]) -> T:
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._writer, work))
 
     def create(self, name: str) -> File:
@@ -253,10 +252,10 @@ class MemoryFolder(Folder):
         used = self._subfolders.items()
         return sorted(database for database, folder in used if folder.files or folder.published)
 
-    async def reading(self, work: Callable[[], T]) -> T:
+    async def reading[T](self, work: Callable[[], T]) -> T:
         return work()
 
-    async def writing(self, work: Callable[[], T]) -> T:
+    async def writing[T](self, work: Callable[[], T]) -> T:
         return work()
 
     def create(self, name: str) -> File:

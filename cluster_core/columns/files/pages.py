@@ -159,7 +159,7 @@ class Pages:
             self._release(self.rows_of(int(chunk)))
             self._is_absent[chunk] = True
             self.absent += 1
-            freed += self.extents[chunk].size
+            freed += self.extents[int(chunk)].size
         self.size_bytes -= freed
         return freed
 

@@ -118,7 +118,8 @@ class _Page:
         decoded = np.concatenate([samples[samples >= 0], odd])
         codes = np.zeros(len(chosen), np.int32)
         codes[decoded] = self.kinds_singly(chosen.take(decoded), kinds)
-        return codes.take(same_as)
+        all_codes: Array = codes.take(same_as)
+        return all_codes
 
     def kinds_singly(self, chosen: Array, kinds: Kinds) -> list[int]:
         return [kinds.code_of(record_labels(self.records[it])) for it in chosen.tolist()]

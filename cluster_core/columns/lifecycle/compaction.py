@@ -47,7 +47,7 @@ async def merge(view: GraphView, builder: Builder) -> None:
 
 async def _versions(
     view: GraphView, table: Table
-) -> AsyncGenerator[tuple[Array, Array, Array, bytes], None]:
+) -> AsyncGenerator[tuple[Array, Array, Array, bytes]]:
     """Yield runs of existing entities: their numbers, rows, and payloads with their lengths."""
     for begin in range(1, end := table.end, _ROWS_AT_A_TIME):
         numbers = np.arange(begin, min(begin + _ROWS_AT_A_TIME, end))

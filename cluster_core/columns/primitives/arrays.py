@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,8 +30,6 @@ Array: TypeAlias = NDArray[Any]
 Spend: TypeAlias = Callable[[int], Awaitable[None]]
 """Accounts for some microseconds of work, and yields to the event loop when that is due."""
 
-T = TypeVar("T")
-
 
 class Takes(Protocol):
     def take(self, places: Array, /) -> Array: ...
@@ -48,7 +46,7 @@ _THREAD: Final = ThreadPoolExecutor(1, "columns")
 _GOLDEN: Final = np.uint64(0x9E3779B97F4A7C15)
 
 
-async def compute(size: int, work: Callable[[], T]) -> T:
+async def compute[T](size: int, work: Callable[[], T]) -> T:
     """Run array work on ``size`` elements, in a thread if it would delay the event loop.
 
     ``work`` may only read arrays that do not change meanwhile. numpy releases the interpreter lock.

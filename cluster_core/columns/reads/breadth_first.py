@@ -107,7 +107,7 @@ class BreadthFirstSearch:
 
     async def levels(
         self, most: int, first: int | None, size_max: int | None = None
-    ) -> AsyncGenerator[Reached, None]:
+    ) -> AsyncGenerator[Reached]:
         """Yield the states to depth ``most``. Several trees stop before outgrowing ``size_max``."""
         yield self.roots
         while self.frontier and self.depth < most:
@@ -122,7 +122,7 @@ class BreadthFirstSearch:
             async for _ in parts:
                 pass
 
-    async def advance(self, levels: int, first: int | None = None) -> AsyncGenerator[Reached, None]:
+    async def advance(self, levels: int, first: int | None = None) -> AsyncGenerator[Reached]:
         """Yield the states of the next level, or of up to ``levels`` while those are small."""
         depth = self.depth
         if (reached := await self._advance_scalar(levels)) is not None:
@@ -230,7 +230,7 @@ class BreadthFirstSearch:
             owners = totals.searchsorted(places, "right")
             yield owners, places + (ends - totals).take(owners)
 
-    async def paths_to(self, ids: Array, size: int) -> AsyncGenerator[tuple[Array, Array], None]:
+    async def paths_to(self, ids: Array, size: int) -> AsyncGenerator[tuple[Array, Array]]:
         """Yield the shortest paths to at most ``size`` states, in batches of at most that size.
 
         A batch is indexes into ``ids``, and for each a row of edges from the root, after zeros.

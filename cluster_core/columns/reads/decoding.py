@@ -33,7 +33,7 @@ SCATTERED_PASSES: Final = 8
 
 async def decoded_runs(
     table: Table, rows: Array, wanted: tuple[str, ...] | None, spend: Spend
-) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
+) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]]]:
     """Yield local rows in short runs, with the ``wanted`` properties or all."""
     decode = all_properties if table.of_vertices else decode_all_properties
     async with aclosing(table.payloads(rows)) as runs:

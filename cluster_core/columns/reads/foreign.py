@@ -46,7 +46,7 @@ class ForeignRows:
 
     async def values(
         self, table: Table, rows: Array, name: str | None, *, is_brief: bool = False
-    ) -> AsyncGenerator[tuple[Array, list[Any]], None]:
+    ) -> AsyncGenerator[tuple[Array, list[Any]]]:
         """Yield ``rows`` in runs, with their values. A run asks for each row once."""
         size = GATHERED_ROWS_MAX
         while len(rows):

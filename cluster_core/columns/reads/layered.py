@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
-from typing import TypeVar
 
 from cluster_core.columns.generation import Generation, Sized
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import Table
 
 __all__ = ["LayeredView"]
-
-S = TypeVar("S", bound=Sized)
 
 
 class LayeredView(GraphView):
@@ -30,7 +27,7 @@ class LayeredView(GraphView):
         self._snapshot.close()
         super().close()
 
-    async def hold(self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
+    async def hold[S: Sized](self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
         return await self._snapshot.hold(key, make)
 
     async def begin_streaming(self) -> None:

@@ -131,7 +131,7 @@ class OverlayView(LayeredView):
 
     async def values(
         self, table: Table, rows: Array, name: str | None
-    ) -> AsyncGenerator[tuple[Array, list[Any]], None]:
+    ) -> AsyncGenerator[tuple[Array, list[Any]]]:
         table = _overlaid(table)
         for step in _steps(rows):
             own = (step >= table.own_begin).nonzero()[0]

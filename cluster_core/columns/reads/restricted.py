@@ -215,7 +215,7 @@ class RestrictedView(LayeredView):
 
     async def values(
         self, table: Table, rows: Array, name: str | None
-    ) -> AsyncGenerator[tuple[Array, list[Any]], None]:
+    ) -> AsyncGenerator[tuple[Array, list[Any]]]:
         shows_key = self._policy_of(table).shows_key
 
         def shown(value: Any, kind: Kind) -> Any:
@@ -229,7 +229,7 @@ class RestrictedView(LayeredView):
 
     async def properties(
         self, table: Table, rows: Array, wanted: tuple[str, ...] | None = None
-    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
+    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]]]:
         mask = partial(masked_properties, policy=self._policy_of(table))
         async with aclosing(self._snapshot.properties(table, rows, wanted)) as runs:
             async for run, decoded in runs:

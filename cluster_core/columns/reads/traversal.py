@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
 from functools import partial
 from itertools import product, repeat
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -31,7 +31,6 @@ from cluster_core.scan.plan import Direction
 
 __all__ = ["CHAIN_MIN", "FEW_VERTICES", "SIDES", "Hops", "Traversal", "edge_numbers"]
 
-S = TypeVar("S")
 
 _DERIVING_BYTES: Final = 20
 """The memory for an edge while its adjacency is sorted."""
@@ -385,7 +384,7 @@ def _pair_index(view: GraphView, kind: int | None) -> Awaitable[PairIndex]:
     )
 
 
-async def _derived(
+async def _derived[S](
     generation: Generation,
     key: tuple[Any, ...],
     structure: Callable[[list[Array]], S],

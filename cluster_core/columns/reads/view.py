@@ -22,7 +22,7 @@ from collections.abc import (
 )
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
 
@@ -71,8 +71,7 @@ from cluster_core.graph.model.work import record_slices
 
 __all__ = ["Gathered", "GraphView", "values_in"]
 
-S = TypeVar("S", bound=Sized)
-_Values = AsyncGenerator[tuple[Array, list[Any]], None]
+_Values = AsyncGenerator[tuple[Array, list[Any]]]
 
 _TEXTS_PER_WORK: Final = 5
 _INDEXED_ROW_BYTES: Final = 64
@@ -202,7 +201,7 @@ class GraphView:
 
     # Residency.
 
-    async def hold(self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
+    async def hold[S: Sized](self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
         """Return a derived structure, which is not evicted until the view is closed.
 
         A short statement does not read back a large one. It leaves its offer and reads the store,
@@ -498,7 +497,7 @@ class GraphView:
 
     def properties(
         self, table: Table, rows: Array, wanted: tuple[str, ...] | None = None
-    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
+    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]]]:
         """Yield local rows in short runs, with the ``wanted`` properties or all."""
         return decoded_runs(table, rows, wanted, self.spend)
 

@@ -96,7 +96,7 @@ class Spool:
             self._extents.append(await _write(self._scratch, Rows.joined(self._pending)))
             self._pending, self._pending_bytes = [], 0
 
-    async def parts(self) -> AsyncGenerator[Rows, None]:
+    async def parts(self) -> AsyncGenerator[Rows]:
         async with aclosing(_read(self._scratch, self._extents)) as parts:
             async for rows in parts:
                 yield rows
@@ -128,7 +128,7 @@ class Sorter:
         parts, self._pending, self._pending_bytes = self._pending, [], 0
         return await compute(sum(len(it.fields) for it in parts), partial(_sorted, parts))
 
-    async def blocks(self) -> AsyncGenerator[Rows, None]:
+    async def blocks(self) -> AsyncGenerator[Rows]:
         """Yield all rows in order, in non-empty blocks of about ``BLOCK_BYTES``."""
         if self._blocks:
             await self._write_run()
@@ -167,7 +167,7 @@ async def _write(scratch: Appender, rows: Rows) -> Extent:
     return await scratch.add(b"".join([count, rows.fields.data, rows.payloads]))
 
 
-async def _read(scratch: Appender, extents: list[Extent]) -> AsyncGenerator[Rows, None]:
+async def _read(scratch: Appender, extents: list[Extent]) -> AsyncGenerator[Rows]:
     if extents:
         await scratch.flush()
     async with aclosing(scratch.file.consume(extents)) as contents:

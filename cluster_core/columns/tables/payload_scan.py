@@ -108,7 +108,8 @@ class PayloadScan:
 
     def _like_first(self, rows: Array) -> Array:
         _, counts, at = self._heads(self._maps.take(rows))
-        rows, at = rows[is_same := counts == counts[0]], at[is_same]
+        is_same: Array = counts == counts[0]
+        rows, at = rows[is_same], at[is_same]
         for _ in range(counts[0]):
             values = self._skip(at)
             tags = _TAGS.take(self._bytes.take(values))

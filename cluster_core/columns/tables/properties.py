@@ -355,7 +355,7 @@ class PropertyColumn:
 
     async def text_blocks(
         self, rows: Array, data: Array
-    ) -> AsyncGenerator[tuple[Array, bytes, Array, Array], None]:
+    ) -> AsyncGenerator[tuple[Array, bytes, Array, Array]]:
         """Locate texts or non-empty lists, given their data. They come in ascending order.
 
         Yields indexes into ``rows``, their block, and their starts and lengths in it.

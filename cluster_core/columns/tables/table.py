@@ -314,14 +314,12 @@ class Table:
 
     # Payloads: the records of vertices, or the encoded properties of edges.
 
-    def payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
+    def payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]]]:
         """Yield local rows in short runs, with their payloads. Ascending rows are read fastest."""
         assert self.homes is None or not self.has_foreign(rows)
         return self.stripped_payloads(rows)
 
-    async def stripped_payloads(
-        self, rows: Array
-    ) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
+    async def stripped_payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]]]:
         """Like :meth:`payloads` for any rows. Those of foreign rows lack the properties."""
         await self.heads.fetch(rows)
         starts, lengths = self._start.take(rows), self.length.take(rows)
@@ -333,7 +331,7 @@ class Table:
             found = dict(zip(wanted, await self._file.blocks(self.extents(wanted)), strict=True))
             yield rows[cut], self._cut(found, rows[cut], blocks[cut], starts[cut], lengths[cut])
 
-    async def scans(self, rows: Array) -> AsyncGenerator[tuple[Array, PayloadScan], None]:
+    async def scans(self, rows: Array) -> AsyncGenerator[tuple[Array, PayloadScan]]:
         """Of ascending local rows, yield the runs of the base that are dense enough for a scan."""
         rows = rows[slice(*rows.searchsorted([1, self.base_end]))]
         while len(rows) >= _SCANNED_ROWS_MIN:
@@ -425,7 +423,7 @@ class Table:
             kept -= 1
         return kept
 
-    async def load_tail(self) -> AsyncGenerator[slice, None]:
+    async def load_tail(self) -> AsyncGenerator[slice]:
         """Restore the saved rows, as :meth:`append` made them. Yield each run of them."""
         for saved in self._saved.tail:
             payloads, *arrays = await self._file.load(saved)

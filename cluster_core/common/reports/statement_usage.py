@@ -5,13 +5,12 @@ from __future__ import annotations
 import types
 from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cluster_core.common.cypher_names import backticked_if_needed
 
 __all__ = ["IndexCandidate", "MergeKey", "ScanTally", "Usage"]
 
-T = TypeVar("T")
 
 CANDIDATES_MAX: Final = 8
 """The index candidates of one statement. Dynamic labels can make any number."""
@@ -115,7 +114,7 @@ class Usage:
         return self.scans.get(candidate)
 
     @types.coroutine
-    def timed(self, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+    def timed[T](self, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
         """Await ``work``, and add the time between its suspensions to :attr:`running_s`."""
         steady_s, error = self._steady_s, None
         while True:

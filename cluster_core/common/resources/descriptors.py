@@ -29,7 +29,7 @@ def raise_limit() -> None:
             continue
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         return
 

@@ -10,7 +10,7 @@ import asyncio
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 from msgspec import Meta
 
@@ -26,7 +26,6 @@ __all__ = [
     "within",
 ]
 
-_T = TypeVar("_T")
 
 Milliseconds = Annotated[int, Meta(ge=0, lt=1 << 31)]
 """The wire form of a deadline."""
@@ -119,13 +118,13 @@ class Expiry:
         self._alarm = Alarm(self._look)
         self._watched: list[tuple[float, asyncio.Future[Any]]] = []
 
-    def watch(self, future: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
+    def watch[T](self, future: asyncio.Future[T], deadline: float) -> asyncio.Future[T]:
         """Return ``future``, which now completes at most :data:`EXPIRY_S` after ``deadline``."""
         self._alarm.set(deadline)
         self._watched.append((deadline, future))
         return future
 
-    def watch_shared(self, shared: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
+    def watch_shared[T](self, shared: asyncio.Future[T], deadline: float) -> asyncio.Future[T]:
         """Like :meth:`watch`, but neither expiry nor cancellation affects ``shared``.
 
         ``asyncio.shield`` would raise if its outer future expired in the turn in which the inner
@@ -133,7 +132,7 @@ class Expiry:
         """
         if shared.done():
             return shared
-        own: asyncio.Future[_T] = shared.get_loop().create_future()
+        own: asyncio.Future[T] = shared.get_loop().create_future()
         shared.add_done_callback(partial(_copy_outcome, own))
         return self.watch(own, deadline)
 
@@ -149,7 +148,7 @@ class Expiry:
                 self.watch(future, deadline)
 
 
-def _copy_outcome(target: asyncio.Future[_T], source: asyncio.Future[_T]) -> None:
+def _copy_outcome[T](target: asyncio.Future[T], source: asyncio.Future[T]) -> None:
     if target.done():
         return
     if source.cancelled():

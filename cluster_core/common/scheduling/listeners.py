@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Generic, ParamSpec
 
 __all__ = ["Listeners"]
 
-P = ParamSpec("P")
 
-
-class Listeners(Generic[P]):
+class Listeners[**P]:
     """The listeners for one kind of event. Subscribe before testing a condition, to miss none.
 
     >>> listeners = Listeners()

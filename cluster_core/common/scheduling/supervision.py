@@ -21,7 +21,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cluster_core.common.reports.status import TaskStatus
 from cluster_core.errors import StorageDamaged
@@ -33,7 +33,6 @@ BACKOFF_S_MAX: Final = 10.0
 STABLE_S: Final = 60.0
 """A task counts as failing, and its backoff grows, until it has not failed for this long."""
 
-_T = TypeVar("_T")
 
 Work = Callable[[], Coroutine[Any, Any, object]]
 
@@ -79,10 +78,10 @@ class Supervisor:
         restarting = _restart_on_crash(name, work, self.register(name), may_return=may_return)
         return spawn(restarting, name=name)
 
-    def start_once(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+    def start_once[T](self, name: str, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run ``work``, which may return. A crash is fatal."""
 
-        def record(task: asyncio.Task[_T]) -> None:
+        def record(task: asyncio.Task[T]) -> None:
             if not task.cancelled() and (error := task.exception()) is not None:
                 self.record_fatal(name, error)
 
@@ -156,16 +155,16 @@ def report_failure(log: logging.Logger, message: str, *args: object) -> None:
         history.add(error)
 
 
-def spawn(
-    work: Coroutine[Any, Any, _T],
-    tasks: set[asyncio.Task[_T]] | None = None,
+def spawn[T](
+    work: Coroutine[Any, Any, T],
+    tasks: set[asyncio.Task[T]] | None = None,
     *,
     name: str | None = None,
-) -> asyncio.Task[_T]:
+) -> asyncio.Task[T]:
     """Run ``work`` in a task whose exception is logged at once. ``tasks`` holds the task while it
     runs; without it the caller must keep a reference."""
 
-    def finish(task: asyncio.Task[_T]) -> None:
+    def finish(task: asyncio.Task[T]) -> None:
         if tasks is not None:
             tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
@@ -180,6 +179,6 @@ def spawn(
 
 def _log_crash(task: asyncio.Task[Any], what: str, error: BaseException | None) -> None:
     message = f"background task {task.get_name()!r} {what}"
-    # Since Python 3.12, a handler runs in the context of "task", which a running task has entered.
+    # A handler runs in the context of "task", which a running task has entered.
     source = {"task": task} if task.done() else {}
     task.get_loop().call_exception_handler({"message": message, "exception": error, **source})

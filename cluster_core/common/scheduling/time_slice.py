@@ -8,13 +8,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
-from typing import TypeVar
 
 from cluster_core.common.scheduling.scheduler import Scheduler, give_way, lose_priority, scheduler
 
 __all__ = ["TimeSlice", "in_chunks", "in_slices"]
-
-T = TypeVar("T")
 
 
 class TimeSlice:
@@ -58,19 +55,19 @@ class TimeSlice:
         await give_way(self._queue)
 
 
-def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
+def in_chunks[T](items: Iterable[T], size: int) -> Iterator[list[T]]:
     """Split ``items`` into lists of ``size``; the last may be shorter."""
     iterator = iter(items)
     while chunk := list(islice(iterator, size)):
         yield chunk
 
 
-def in_slices(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+def in_slices[T](items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
     """Like :func:`in_chunks`, and yield to the event loop between chunks: for one chunk, never."""
     return _Slices(iter(items), size)
 
 
-class _Slices(AsyncIterator[list[T]]):
+class _Slices[T](AsyncIterator[list[T]]):
     """Not a generator, which asyncio would have to close in a task if its loop is left early."""
 
     def __init__(self, items: Iterator[T], size: int) -> None:

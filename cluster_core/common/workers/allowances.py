@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.common.resources.memory import MemoryBudget
 
 __all__ = ["FIXED_BYTES", "within_budget"]
 
-T = TypeVar("T")
 
 FIXED_BYTES: Final = 32 << 20
 """The allowance that needs no reservation. The interpreter takes a third of it."""
@@ -25,7 +24,7 @@ _GROWTH_MIN: Final = 8
 """Another attempt needs an allowance that is larger by one in so many bytes."""
 
 
-async def within_budget(
+async def within_budget[T](
     budget: MemoryBudget, attempt: Callable[[int], Awaitable[T]], input_bytes: int, bytes_max: int
 ) -> T:
     """Call ``attempt`` with growing allowances, until it raises no MemoryError.

@@ -98,7 +98,7 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
     await require_level(name, request)
     try:
         return await _reviewed(name, arguments, request)
-    except (DatabaseExists, DatabaseNotFound):
+    except DatabaseExists, DatabaseNotFound:
         raise
     except (AlreadyExists, InvalidRequest, NotFound) as error:
         subject = f" '{arguments['name'][:_NAME_SHOWN_MAX]}'" if "name" in arguments else ""

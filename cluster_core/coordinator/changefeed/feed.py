@@ -28,7 +28,7 @@ from contextlib import suppress
 from functools import partial
 from heapq import merge
 from itertools import islice, takewhile
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
@@ -89,7 +89,6 @@ RESOLVED_EVERY_S: Final = 1.0
 
 RETRY_S: Final = 0.2
 
-T = TypeVar("T")
 
 _Limit = Annotated[int, msgspec.Meta(ge=1, lt=1 << 31)]
 
@@ -490,7 +489,7 @@ class Feed:
         return self._piece_here(request.group, request.timestamp, request.after, request.limit)
 
 
-async def _retry_while_open(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
+async def _retry_while_open[T](subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
     """Retry ``read`` while the subscription is open, since a partial delivery cannot restart."""
     while True:
         try:

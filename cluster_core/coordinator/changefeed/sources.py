@@ -15,7 +15,7 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -82,13 +82,13 @@ class Sources:
         except TimeoutError:
             raise NoLeader("this replica did not catch up in time; ask again") from None
 
-    async def ask(
+    async def ask[RequestT, ResponseT](
         self, node: NodeId, method: Method[RequestT, ResponseT], request: RequestT
     ) -> ResponseT:
         """Read changes from ``node``. Raises HistoryCollected, HistoryLost or NoLeader."""
         try:
             return await self._router.rpc.call(node, method, request, within(REMOTE_TIMEOUT_S))
-        except (HistoryCollected, HistoryLost):
+        except HistoryCollected, HistoryLost:
             raise
         except KotobaError as error:
             raise NoLeader(error.detail) from None

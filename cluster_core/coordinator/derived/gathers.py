@@ -51,7 +51,7 @@ _SLICE_US: Final = 2_000
 
 _decode_run: Final = message_decoder(list[Value])
 
-_Runs = AsyncGenerator[list[Value], None]
+_Runs = AsyncGenerator[list[Value]]
 
 
 class GatherClient:

@@ -11,7 +11,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cluster_core.common.types import NodeId, Partition, group_of
 from cluster_core.common.versioning.versions import SHARDED_READS
@@ -27,8 +27,6 @@ CATCH_UP_S: Final = 2.0
 ROUND_PAUSE_S: Final = 0.1
 """The pause before replicas that have all failed are asked again."""
 _CHECK_EVERY_S: Final = 0.25
-
-T = TypeVar("T")
 
 
 class Sharding:
@@ -80,7 +78,7 @@ class Sharding:
                     holders.setdefault(server, []).append(partition)
         return holders
 
-    async def scatter(
+    async def scatter[T](
         self,
         partitions: Iterable[Partition],
         ask: Callable[[NodeId, list[Partition]], Awaitable[T]],
@@ -122,7 +120,7 @@ class Sharding:
 
 
 @dataclass
-class _Scatter(Generic[T]):
+class _Scatter[T]:
     """The state of one call of :meth:`Sharding.scatter`."""
 
     sharding: Sharding

@@ -236,7 +236,7 @@ class VersionSource:
         held: frozenset[Partition] | None = None,
         scope: ReadScope | None = None,
         last: VersionPage | None = None,
-    ) -> AsyncGenerator[VersionPage, None]:
+    ) -> AsyncGenerator[VersionPage]:
         """Yield the snapshot at ``point``, or with ``since`` the later versions up to it.
 
         Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
@@ -261,7 +261,7 @@ class VersionSource:
         cursor: ChangeCursor,
         held: frozenset[Partition] | None = None,
         scope: ReadScope | None = None,
-    ) -> AsyncGenerator[VersionPage, None]:
+    ) -> AsyncGenerator[VersionPage]:
         """Like :meth:`pages` for a snapshot, from whichever servers have the partitions.
 
         After a transient error it resumes at the last page, on any replica. It keeps trying for as
@@ -287,7 +287,7 @@ class VersionSource:
 
     async def records(
         self, point: ReadPoint, partitions: list[Partition], ids: list[EntityId]
-    ) -> AsyncGenerator[list[bytes], None]:
+    ) -> AsyncGenerator[list[bytes]]:
         """Yield the records at ``point`` of existing entities in local partitions, in runs.
 
         Raises TimeoutError if a replica lags, since another can serve them sooner.

@@ -263,7 +263,7 @@ class Writes:
             result = await self._delivery.transaction(
                 item, deadline, self._limits.timeout_ms / 1000
             )
-        except (Outdated, NameTaken):
+        except Outdated, NameTaken:
             raise  # the statement is retried
         except KotobaError as error:
             self.failures[error.code] += 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.cypher.functions.signatures import Signature
 
@@ -27,10 +27,8 @@ ALIASES: Final = {
 }
 """Each alias with the lower-case name of its original."""
 
-S = TypeVar("S", bound=Signature)
 
-
-def aliased(table: Mapping[str, S]) -> dict[str, S]:
+def aliased[S: Signature](table: Mapping[str, S]) -> dict[str, S]:
     """Return an entry for each alias whose original is in ``table``."""
     return {
         alias: replace(table[name], name=alias) for alias, name in ALIASES.items() if name in table

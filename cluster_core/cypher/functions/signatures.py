@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from json import dumps
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import DATABASE
@@ -27,8 +27,6 @@ __all__ = [
     "defaults_of",
     "literals",
 ]
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +57,7 @@ class Meter(Protocol):
         """Count microseconds of work that is about to be done. Raises TooLarge."""
         ...
 
-    async def resumed(self, compute: Callable[[], T]) -> T:
+    async def resumed[T](self, compute: Callable[[], T]) -> T:
         """Return the result of ``compute``, which is called again after each slow match."""
         ...
 

@@ -92,7 +92,7 @@ def dynamic_updates(call: CallProcedure) -> Iterator[DynamicUpdate]:
 def _writes_of(text: str) -> list[_Write] | None:
     try:
         parts = [*walk_syntax(parse(text))] if text.strip() else []
-    except (CypherError, TooLarge):
+    except CypherError, TooLarge:
         return None
     computed = {name for part in parts for name in _computed_by(part)}
     patterns = _patterns_in([it for it in parts if isinstance(it, syntax.Match | syntax.Merge)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass, replace
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from cluster_core.cypher.binder.bound_tree import Assignment, Clause, Nested, Projection, SemiJoin
 from cluster_core.cypher.binder.expressions import slots_of
@@ -26,8 +26,6 @@ __all__ = [
     "subjects_in",
     "with_reads",
 ]
-
-T = TypeVar("T")
 
 
 def subject_of(read: Expression) -> int | None:
@@ -59,7 +57,7 @@ def subjects_in(clauses: list[Clause]) -> list[int]:
     return sorted(slot for slot in slots if slot is not None)
 
 
-def with_reads(
+def with_reads[T](
     part: T,
     change: Callable[[Expression], Expression],
     subject: Callable[[Expression], int | None] = subject_of,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
+from typing import Any, ClassVar, Literal, NamedTuple
 
 from cluster_core.cypher.semantics.type_specs import TypeSpec
 from cluster_core.cypher.values import Kind
@@ -16,7 +16,6 @@ from cluster_core.cypher.values import Kind
 Direction = Literal["out", "in", "both"]
 PathMode = Literal["trail", "walk", "acyclic"]
 """A trail repeats no relationship, and an acyclic path no node. A walk may repeat both."""
-E = TypeVar("E", bound="Expression")
 
 
 @dataclass(slots=True)
@@ -48,7 +47,7 @@ class Expression(Placed):
             if expression.PARTS:
                 waiting.extend(expression.parts())
 
-    def rebuilt(self: E, change: Callable[[Expression], Expression]) -> E:
+    def rebuilt[E: Expression](self: E, change: Callable[[Expression], Expression]) -> E:
         """Return a copy with ``change`` applied to each direct subexpression."""
         changed: dict[str, Any] = {}
         for name in self.PARTS:

@@ -41,7 +41,6 @@ class Token(NamedTuple):
     end: int
 
 
-# Before Python 3.11.5, a possessive group keeps the input of its last, failed repetition.
 _TOKEN: Final = re.compile(
     r"""(?>(?:\s++|//[^\n]*+|/\*.*?\*/)*)
     (?: (?P<word>[^\W\d]\w*+)

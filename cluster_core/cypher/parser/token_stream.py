@@ -7,7 +7,7 @@ looks at the token after the matching closing bracket.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.masking import may_set_password
@@ -22,9 +22,6 @@ NESTING_MAX: Final = 100
 SUBQUERY_NESTING: Final = 5
 """The number of nesting levels that a subquery counts as."""
 _LOOKAHEAD: Final = 4
-
-T = TypeVar("T")
-P = TypeVar("P", bound=Placed)
 
 
 def too_deep(offset: int) -> CypherError:
@@ -90,21 +87,21 @@ class TokenStream:
         self.variables.add(token.text)
         return Variable(self.name("a variable"), start=token.start, end=token.end)
 
-    def separated(self, read: Callable[[], T], by: str = ",") -> list[T]:
+    def separated[T](self, read: Callable[[], T], by: str = ",") -> list[T]:
         """Parse one or more items separated by ``by``."""
         found = [read()]
         while self.accept(by):
             found.append(read())
         return found
 
-    def until(self, closing: str, read: Callable[[], T]) -> list[T]:
+    def until[T](self, closing: str, read: Callable[[], T]) -> list[T]:
         """Parse zero or more comma-separated items and the closing bracket."""
         found = [] if self.key == closing else self.separated(read)
         if not self.accept(closing):
             raise self.unexpected(f"`,` or `{closing}`")
         return found
 
-    def placed(self, tree: P, start: int) -> P:
+    def placed[P: Placed](self, tree: P, start: int) -> P:
         """Set the source span of ``tree``, from ``start`` to the last consumed token."""
         tree.start, tree.end = start, self.tokens[self.position - 1].end
         return tree

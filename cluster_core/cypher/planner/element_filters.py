@@ -420,7 +420,7 @@ def _passes(steps: Sequence[tuple[Closure, int | None]], row: Row, run: Executio
                 return any(_passes(rest, row, run) for _ in _bind_each(value, slot, row, run))
             if not truth(value):
                 return False
-        except (CypherError, NotLoaded, SlowMatch):
+        except CypherError, NotLoaded, SlowMatch:
             if slot is not None:
                 return True
     return True

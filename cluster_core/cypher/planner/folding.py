@@ -29,7 +29,7 @@ class Folder:
             try:
                 is_given = run.parameters.keys() >= parameters  # EXPLAIN needs none
                 found[question] = answer_of(question, closure([], run)) if is_given else UNKNOWN
-            except (CypherError, TooLarge, NotLoaded):
+            except CypherError, TooLarge, NotLoaded:
                 found[question] = UNKNOWN
         return found
 

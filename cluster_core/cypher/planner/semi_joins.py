@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match, Nested, SemiJoin
 from cluster_core.cypher.parser.expressions import HasLabels, Slot
@@ -20,8 +20,7 @@ from cluster_core.cypher.runtime.pipeline import Pipeline
 
 __all__ = ["hashed_if_cheaper", "plan_from_subquery", "plan_inner"]
 
-T = TypeVar("T")
-_Planner: TypeAlias = Callable[[Graph, PlanBuilder, Demand], T]
+type _Planner[T] = Callable[[Graph, PlanBuilder, Demand], T]
 
 _GAIN_MIN: Final = 2
 """The written order ends at the first match, so another must seem this much cheaper."""
@@ -39,7 +38,7 @@ class _Choice(NamedTuple):
     """The semi-join at which the pattern starts."""
 
 
-def plan_from_subquery(
+def plan_from_subquery[T](
     graph: Graph, builder: PlanBuilder, demand: Demand, plan_graph: _Planner[T]
 ) -> T | None:
     """Plan a pattern from the nodes that one of its subqueries finds, if that is cheaper."""
@@ -153,7 +152,7 @@ def _nodes_in(slot: int) -> Demand:
     return Demand(frozenset([slot]), distinct=True)
 
 
-def plan_inner(graph: Graph, builder: PlanBuilder, demand: Demand, plan_graph: _Planner[T]) -> T:
+def plan_inner[T](graph: Graph, builder: PlanBuilder, demand: Demand, plan_graph: _Planner[T]) -> T:
     """Plan a pattern that does not start its statement, so it leads no fragment and no page."""
     statement = builder.statement
     saved = statement.anchor, statement.scan_starts, statement.segment_slots

@@ -10,14 +10,13 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from cluster_core.cypher.store import GraphStatistics
 from cluster_core.cypher.values import Datum
 
 __all__ = ["KeyDegree", "ListLength", "PlanVariants", "Probe"]
 
-P = TypeVar("P")
 
 _STEP: Final = 8
 _DEGREE_MIN: Final = 128
@@ -58,7 +57,7 @@ class KeyDegree(NamedTuple):
 Probe = ListLength | KeyDegree
 
 
-class PlanVariants(Generic[P]):
+class PlanVariants[P]:
     """The variants of one plan, which ``plan`` makes from statistics with factors."""
 
     def __init__(

@@ -117,7 +117,7 @@ class Execution(Struct):
         await anext(parts, None)
         return table
 
-    async def _execute(self, plan: Plan, run: ExecutionContext) -> AsyncGenerator[Table, None]:
+    async def _execute(self, plan: Plan, run: ExecutionContext) -> AsyncGenerator[Table]:
         """Yield the parts of the result. Without ``stream`` there is only one."""
         run.profile = {} if self.query.mode == "profile" else None
         slots = list(self.variant.query.columns.values())
@@ -171,7 +171,7 @@ class Execution(Struct):
 
     async def _started(
         self, plan: Plan, run: ExecutionContext, slots: list[int]
-    ) -> tuple[Pipeline, AsyncGenerator[Rows, None]]:
+    ) -> tuple[Pipeline, AsyncGenerator[Rows]]:
         """Run the compiled plan, or else its operators. Return the plan to show, and the rows."""
         if run.view is not None and not self.variant.query.writes:
             if (compiled := plan.compiled) is None:
@@ -216,6 +216,6 @@ def exceeds_memory(error: TooLarge) -> bool:
     return error.extra.get("name") == "cypher_memory_bytes_max"
 
 
-async def _as_batches(rows: Rows) -> AsyncGenerator[Rows, None]:
+async def _as_batches(rows: Rows) -> AsyncGenerator[Rows]:
     if rows:
         yield rows

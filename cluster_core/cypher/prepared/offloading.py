@@ -3,11 +3,10 @@
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 
 __all__ = ["LONG_CHARACTERS", "in_thread_if_long"]
 
-T = TypeVar("T")
 
 LONG_CHARACTERS: Final = 2_000
 """Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
@@ -15,7 +14,7 @@ _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """A single thread, so the event loop keeps half of the interpreter under any load."""
 
 
-async def in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
+async def in_thread_if_long[T](characters: int, work: Callable[[], T]) -> T:
     if characters <= LONG_CHARACTERS:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)

@@ -6,7 +6,7 @@ plan is kept until it is stale (``planner/staleness.py``).
 
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from functools import cached_property, partial
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
@@ -25,7 +25,6 @@ from cluster_core.cypher.values import Datum
 
 __all__ = ["Variant", "Variants"]
 
-T = TypeVar("T")
 
 _CHARACTERS_PER_PAIR: Final = 8
 """The optimizer's time for one pair of pattern nodes, expressed in characters."""
@@ -95,7 +94,7 @@ class Variant:
 
         return await self.planning(work)
 
-    def planning(self, work: Callable[[], T]) -> Awaitable[T]:
+    def planning[T](self, work: Callable[[], T]) -> Awaitable[T]:
         return in_thread_if_long(len(self._text) + _CHARACTERS_PER_PAIR * self.info.pairs, work)
 
     async def for_parameters(self, plan: Plan, parameters: Mapping[str, Datum]) -> Plan:

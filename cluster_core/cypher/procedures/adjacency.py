@@ -39,7 +39,7 @@ async def adjacent(
     nodes: Iterable[EntityId],
     direction: Direction,
     types: tuple[str, ...] | None = None,
-) -> AsyncGenerator[list[Adjacent], None]:
+) -> AsyncGenerator[list[Adjacent]]:
     """Yield the relationships of distinct ``nodes`` in short, unordered pages."""
     async with aclosing(call.store.expand(nodes, direction, types, typed=True)) as pieces:
         async for links in pieces:

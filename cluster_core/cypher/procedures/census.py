@@ -19,7 +19,7 @@ from collections.abc import (
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from itertools import compress, repeat
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 import numpy as np
 
@@ -45,7 +45,6 @@ __all__ = [
     "sampled",
 ]
 
-T = TypeVar("T")
 
 Group = tuple[tuple[str, ...], ...]
 """The labels of a node; or the type of a relationship, and optionally the labels of its ends."""
@@ -86,7 +85,7 @@ class Tally:
 
 
 @asynccontextmanager
-async def census_of(call: Invocation) -> AsyncGenerator[Census, None]:
+async def census_of(call: Invocation) -> AsyncGenerator[Census]:
     store, view = call.store, None
     stats = await store.graph_stats((), ())
     if store.wants_columns(cost := stats.nodes[None].count + stats.edges[None].count):
@@ -105,7 +104,7 @@ class Census:
         self.call: Final = call
         self._view = view
 
-    async def cached(self, read: Callable[[GraphView], Awaitable[T]]) -> T | None:
+    async def cached[T](self, read: Callable[[GraphView], Awaitable[T]]) -> T | None:
         """Read the cache. Return None if it is not available."""
         if (view := self._view) is not None:
             try:
@@ -267,7 +266,7 @@ def _batches(numbers: Array) -> Iterator[Array]:
 
 async def sampled(
     call: Invocation, search: Search, most: int = -1
-) -> AsyncGenerator[Sequence[Element], None]:
+) -> AsyncGenerator[Sequence[Element]]:
     """Yield short pages of the first ``most`` matches, or of all if it is negative."""
     async with aclosing(call.store.scan(search, first=PAGE)) as pages:
         async for whole in pages:
@@ -282,7 +281,7 @@ async def sampled(
 
 async def cached_sample(
     view: GraphView, table: Table, labels: tuple[str, ...], limit: int, *, is_ordered: bool = True
-) -> AsyncGenerator[Array, None]:
+) -> AsyncGenerator[Array]:
     """Like :func:`sampled`, for the numbers of the elements."""
     if table is view.edges:
         await view.hold_edges(labels or None)

@@ -63,7 +63,7 @@ class NodeColumns:
 
 
 Records: TypeAlias = Iterable[Sequence[Datum]]
-Pages: TypeAlias = AsyncGenerator[Records | NodeColumns, None]
+Pages: TypeAlias = AsyncGenerator[Records | NodeColumns]
 """A stream of records. The next page is requested only when the statement needs it."""
 
 
@@ -157,7 +157,7 @@ class Procedure:
 
     It may predict the last output of some calls, by their index, for the lookups that follow.
     """
-    batch_body: Callable[..., AsyncGenerator[list[Datum], None]] | None = None
+    batch_body: Callable[..., AsyncGenerator[list[Datum]]] | None = None
     """For a plugin's function, which reads only its arguments. Takes an :class:`Invocation` and
     rows of arguments, and yields their values in pages."""
     in_transactions: bool = False

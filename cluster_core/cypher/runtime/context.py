@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable,
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import chain, islice
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.columns.reads.view import GraphView
@@ -37,7 +37,6 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Path, Relationship
 from cluster_core.errors import TooLarge
 
-T = TypeVar("T")
 Row: TypeAlias = list[Datum]
 """One value per slot. The operator that holds a row owns it and may modify it."""
 Rows: TypeAlias = list[Row]
@@ -230,7 +229,7 @@ class ExecutionContext:
         if self.work > PAUSE_AFTER or (work >= TIMED_WORK_MIN and self.scheduler.is_overdue()):
             await self.pause()
 
-    async def resumed(self, compute: Callable[[], T], job: Job | None = None) -> T:
+    async def resumed[T](self, compute: Callable[[], T], job: Job | None = None) -> T:
         """Call ``compute`` until it lacks no slow match and no record. It is known to need ``job``.
 
         Each call repeats the one before, random values included, and gets one match further.

@@ -96,7 +96,7 @@ class GroupedSubplan(Subplan):
 
     has_limit: bool
 
-    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch]:
         begin, size, failures, steady_until = 0, FIRST_GROUP_ROWS, 0, 0
         while begin < len(batch):
             part = batch if not begin and len(batch) <= size else batch.slice(begin, begin + size)

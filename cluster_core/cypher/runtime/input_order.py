@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import numpy as np
 
@@ -16,7 +16,6 @@ from cluster_core.cypher.runtime.vectors import Numbers, integers
 
 __all__ = ["InterleavingStage", "in_input_order"]
 
-B = TypeVar("B", bound=Batch)
 
 _GROUP_FACTOR: Final = 4
 _GROUPS_BEFORE_GROWTH: Final = 8
@@ -46,32 +45,32 @@ class InterleavingStage(Stage):
                 for part in output.slices(BATCH):
                     yield part
 
-    async def _fed(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def _fed(self, batch: Batch) -> AsyncGenerator[Batch]:
         async with aclosing(self.feed(batch.rows())) as outputs:
             async for output in outputs:
                 yield RowBatch(output) if isinstance(output, list) else output
 
 
-def in_input_order(
+def in_input_order[B: Batch](
     run: ExecutionContext,
     rows: B,
     tag: int | None,
-    produce: Callable[[B], AsyncGenerator[Batch, None]],
+    produce: Callable[[B], AsyncGenerator[Batch]],
     size_of: Callable[[Batch], int] = len,
-) -> AsyncGenerator[Batch, None]:
+) -> AsyncGenerator[Batch]:
     """Yield the output of ``produce``, in the order of ``rows`` if ``tag`` names a free slot."""
     if len(rows) == 1 or (tag is None and len(rows)):
         return produce(rows)
     return _in_groups(run, rows, tag, produce, size_of)
 
 
-async def _in_groups(
+async def _in_groups[B: Batch](
     run: ExecutionContext,
     rows: B,
     tag: int | None,
-    produce: Callable[[B], AsyncGenerator[Batch, None]],
+    produce: Callable[[B], AsyncGenerator[Batch]],
     size_of: Callable[[Batch], int],
-) -> AsyncGenerator[Batch, None]:
+) -> AsyncGenerator[Batch]:
     """Buffer and sort the output of each group of rows.
 
     If it exceeds one batch, it is discarded and a smaller group is tried. The output of a single

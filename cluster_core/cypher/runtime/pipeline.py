@@ -19,7 +19,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequen
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import ClassVar, Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import ClassVar, Final, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
@@ -45,8 +45,7 @@ from cluster_core.cypher.semantics.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 
-Batches: TypeAlias = AsyncGenerator[Batch | Rows, None]
-T = TypeVar("T")
+Batches: TypeAlias = AsyncGenerator[Batch | Rows]
 
 _STEP_WORK: Final = 3
 _VECTOR_ROWS_PER_WORK: Final = 50
@@ -309,7 +308,7 @@ Pipeline: TypeAlias = Sequence[Operator]
 
 async def flow(
     pipeline: Pipeline, run: ExecutionContext, rows: Rows, wanted: Sequence[int] | None = None
-) -> AsyncGenerator[Rows, None]:
+) -> AsyncGenerator[Rows]:
     """Like :func:`flow_batches`, for rows. With ``wanted``, a row has just those slots' values."""
     async with aclosing(flow_batches(pipeline, run, RowBatch(rows))) as batches:
         async for batch in batches:
@@ -324,7 +323,7 @@ async def flow(
 
 async def flow_batches(
     pipeline: Pipeline, run: ExecutionContext, given: Batch, outer: OuterRows | None = None
-) -> AsyncGenerator[Batch, None]:
+) -> AsyncGenerator[Batch]:
     """Run ``pipeline`` on ``given`` and yield non-empty batches. The caller must close this."""
     if not pipeline:
         yield given
@@ -394,7 +393,7 @@ async def _surplus_step(
             if (profile := source.run.profile) is None:
                 return await anext(batches, None)
             return await _profiled(batches, source.run, profile, operator)
-        except (CypherError, TooLarge):
+        except CypherError, TooLarge:
             consumer.give_up()
     source.satisfied = True
     await batches.aclose()
@@ -489,7 +488,7 @@ class Subplan:
     together: bool
     """The input rows run as one batch and share their reads, so their outputs may interleave."""
 
-    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch]:
         """Run the pipeline on copies of the rows."""
         start = 0
         for part in self._parts(run, batch):
@@ -498,9 +497,7 @@ class Subplan:
                     yield output
             start += len(part)
 
-    def started(
-        self, run: ExecutionContext, part: Batch, start: int
-    ) -> AsyncGenerator[Batch, None]:
+    def started(self, run: ExecutionContext, part: Batch, start: int) -> AsyncGenerator[Batch]:
         """Start one pipeline on copies of the rows, which are numbered from ``start``."""
         copy = part.copy()
         if len(part) == 1:
@@ -532,6 +529,6 @@ class BatchedSubplan(Subplan):
             run.peak_bytes = max(run.peak_bytes, outer_peak)
 
 
-def batched(items: list[T], size: int = BATCH) -> Iterator[list[T]]:
+def batched[T](items: list[T], size: int = BATCH) -> Iterator[list[T]]:
     for start in range(0, len(items), size):
         yield items[start : start + size]

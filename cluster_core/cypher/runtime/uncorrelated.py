@@ -52,7 +52,7 @@ class SharedSubplan(Subplan):
     key: int | None
     """See :attr:`SharedValue.key`."""
 
-    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch]:
         rows, begin = batch.columnar(), 0
         memory = BlockingStage(run=run, seed=[None] * rows.width)
         recorded: list[Batch] | None = []

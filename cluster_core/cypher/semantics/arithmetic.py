@@ -124,7 +124,7 @@ def power(left: Datum, right: Datum) -> Datum:
         return math.nan
     try:
         return math.pow(left, right)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         if left < 0 and right % 1:
             return math.nan
         return math.copysign(math.inf, left) if float(right) % 2 == 1 else math.inf

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from itertools import chain, filterfalse, repeat
 from operator import add
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
@@ -50,8 +50,6 @@ _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
 _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
 """The size of a non-ASCII string object without its characters and their terminator."""
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -122,7 +120,7 @@ def _are_numbers(items: list[Datum]) -> bool:
     return True
 
 
-def bounded(value: T) -> T:
+def bounded[T](value: T) -> T:
     """Return ``value``, or raise TooLarge if it is too large or too deeply nested."""
     require_room(weight(value) - ITEM_BYTES)
     return value

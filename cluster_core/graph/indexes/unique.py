@@ -23,7 +23,7 @@ from hashlib import sha256
 from itertools import filterfalse, groupby, repeat
 from operator import attrgetter, itemgetter
 from types import MappingProxyType
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, EntityId, Name
@@ -70,7 +70,6 @@ _INDEX_PART: Final = itemgetter(slice(_INDEX_BYTES))
 _LABELS: Final = attrgetter("labels")
 _PROPERTIES: Final = attrgetter("properties")
 
-_T = TypeVar("_T")
 
 UniqueIndexes = Mapping[str, tuple[tuple[int, tuple[str, ...]], ...]]
 """The unique indexes of each label, as (id, properties)."""
@@ -112,7 +111,7 @@ def with_labels(
     )
 
 
-def replacing(old: Mapping[str, _T], labels: Iterable[str], new: Mapping[str, _T]) -> dict[str, _T]:
+def replacing[T](old: Mapping[str, T], labels: Iterable[str], new: Mapping[str, T]) -> dict[str, T]:
     """Return a copy of ``old`` that has the entries ``new`` instead of those of ``labels``."""
     copy = dict(old)
     for label in labels:

@@ -44,7 +44,7 @@ def is_vector(value: Any) -> bool:
         return False
     try:
         return type(sum(value)) is float
-    except (TypeError, OverflowError):
+    except TypeError, OverflowError:
         return False
 
 

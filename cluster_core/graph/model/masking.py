@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -13,14 +12,12 @@ from cluster_core.graph.model.values import Value
 
 __all__ = ["masked", "masked_properties", "names_of"]
 
-E = TypeVar("E", bound=Entity)
-
 
 def names_of(entity: Entity) -> tuple[str, ...]:
     return entity.labels if isinstance(entity, Vertex) else (entity.label,)
 
 
-def masked(entity: E, policy: ElementPolicy) -> E:
+def masked[E: Entity](entity: E, policy: ElementPolicy) -> E:
     """Return a copy without the hidden properties, whose version is its CID.
 
     The hash of a later version has no nonce, so it would confirm the guess of a hidden value.

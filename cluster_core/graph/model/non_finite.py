@@ -26,7 +26,7 @@ def has_non_finite(items: Sequence[Any]) -> bool:
     try:
         if isfinite(sum(items)):  # much faster for an embedding
             return False
-    except (TypeError, OverflowError):
+    except TypeError, OverflowError:
         pass
     return not all(map(isfinite, filter(_is_float, items)))
 

@@ -19,7 +19,7 @@ from binascii import Error as Base64Error
 from collections.abc import Callable
 from math import isfinite
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, overload
 
 import msgspec
 
@@ -66,8 +66,6 @@ _TEMPORAL_CODE: Final = 43
 """The extension type of a temporal value. The payload is its type name, a space and its text."""
 _POINT_CODE: Final = 44
 """The extension type of a point. The payload is the msgpack array of its SRID and coordinates."""
-
-T = TypeVar("T")
 
 
 class Link:
@@ -220,13 +218,21 @@ def _always(_items: list[Any]) -> bool:
     return True
 
 
+def _are_finite(items: list[float]) -> bool:
+    return isfinite(sum(items)) or all(map(isfinite, items))
+
+
+def _are_ascii(items: list[str]) -> bool:
+    return all(map(str.isascii, items))
+
+
 _PLAIN: Final[dict[type, Callable[[list[Any]], bool]]] = {
     NoneType: _always,
     bool: _always,
     bytes: _always,
     int: _are_64_bits,
-    float: lambda items: isfinite(sum(items)) or all(map(isfinite, items)),
-    str: lambda items: all(map(str.isascii, items)),
+    float: _are_finite,
+    str: _are_ascii,
 }
 
 _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
@@ -341,7 +347,7 @@ def _point_from_json(fields: object, where: str) -> Point:
 def _bytes_from_text(text: str, where: str) -> bytes:
     try:
         raw = b64decode(text + "=" * (-len(text) % 4), validate=True)
-    except (Base64Error, ValueError):
+    except Base64Error, ValueError:
         raw = None
     if raw is None or _base64(raw) != text:
         raise invalid([{"where": where, "why": "not base64 without padding"}])
@@ -450,7 +456,7 @@ def encode_within(message: object, bytes_max: int) -> bytes | None:
 
 
 @overload
-def message_decoder(kind: type[T]) -> Callable[[bytes], T]: ...
+def message_decoder[T](kind: type[T]) -> Callable[[bytes], T]: ...
 @overload
 def message_decoder(kind: Any) -> Callable[[bytes], Any]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]:

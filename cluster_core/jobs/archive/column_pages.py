@@ -12,6 +12,7 @@ that gives the id under which the client sent it (``jobs/ingest/tally.py``).
 from __future__ import annotations
 
 from collections.abc import Iterable
+from compression import zstd
 from itertools import chain
 from operator import itemgetter
 from typing import Annotated, Final
@@ -23,7 +24,6 @@ from cluster_core.common.types import ID_BYTES, Digest, Timestamp
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.model.records import DIGEST_BYTES, edge_form
-from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, decompressed
 
 __all__ = ["COLUMN_ROWS_MAX", "ColumnPage", "decode_columns", "is_column_page"]

@@ -19,7 +19,7 @@ memory.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
@@ -62,7 +62,6 @@ _FORMATS_WITH_PARTS: Final = {0: 2, versions.ROLE_RULES: 3, versions.ACTION_RULE
 
 CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 
-_T = TypeVar("_T")
 _Hex = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 _Name = Annotated[str, Meta(pattern=r"^[^\x00]+\Z", max_length=4096)]
 _OptionalName = Annotated[str, Meta(pattern=r"^[^\x00]*\Z", max_length=4096)]
@@ -489,7 +488,7 @@ def _written(content: msgspec.Struct) -> bytes:
     return msgspec.json.format(msgspec.json.encode(content), indent=1) + b"\n"
 
 
-def _read(content: bytes, shape: type[_T]) -> _T:
+def _read[T](content: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=shape)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from compression import zstd
 from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
@@ -31,7 +32,6 @@ from cluster_core.errors import BackupDamaged
 from cluster_core.graph.model.blocks import LINK_TAG, NONCE_BYTES, digest_of
 from cluster_core.graph.model.car import BadBlock, archive, archived_blocks
 from cluster_core.graph.model.cid import PREFIX, cid_text
-from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.archive.rows import Ends, Row, is_label, require_tame
 from cluster_core.txn.idempotency import decode_idempotency_record
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from compression import zstd
 from contextlib import suppress
 from itertools import pairwise
 from typing import IO, Final, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
-
-from cluster_core.jobs.archive.compression import zstd
 
 __all__ = ["Buckets", "Records"]
 

@@ -17,7 +17,7 @@ from datetime import timedelta
 from functools import cached_property, partial
 from html import unescape
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import uuid4
 
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
@@ -45,7 +45,6 @@ one segment; obstore's default of 30 s is too short on a slow link.
 
 _THREADS: Final = ThreadPoolExecutor(8, "target")
 
-_T = TypeVar("_T")
 
 _REASONS: Final = re.compile(
     r"<Code>(\w+)</Code>|status code: (\d+ [A-Za-z ]+)|message: \"([^\"\n]+)\""
@@ -83,7 +82,7 @@ class Bucket:
         retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=RETRY_S)}
         return from_url(self.url, client_options=options, retry_config=retries, **config)
 
-    async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
+    async def _do[T](self, verb: str, work: Callable[[], T]) -> T:
         """Run ``work`` in a thread. The raw error may name paths and hosts, so it is only
         logged.
         """
@@ -147,7 +146,7 @@ class Bucket:
                 with_checksums = self._open(checksum_algorithm="SHA256")
                 with_checksums.put(name, content, mode=mode, use_multipart=False)
                 self._store = with_checksums
-        except (AlreadyExistsError, PreconditionError):
+        except AlreadyExistsError, PreconditionError:
             if overwrite:
                 raise
             return False

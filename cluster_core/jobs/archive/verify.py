@@ -170,7 +170,7 @@ def _damage_in(part: Manifest, detail: str) -> BackupDamaged:
     return BackupDamaged(f"in {where}, {detail}")
 
 
-async def _pages(repository: BackupRepository, manifest: Manifest) -> AsyncGenerator[Segment, None]:
+async def _pages(repository: BackupRepository, manifest: Manifest) -> AsyncGenerator[Segment]:
     asked: deque[asyncio.Future[Segment]] = deque()
     try:
         for name in manifest.pages:

@@ -112,7 +112,7 @@ class BackupCopier:
             async with asyncio.TaskGroup() as tasks:
                 for _ in range(PER_NODE * len(self._reading.nodes())):
                     tasks.create_task(self._copy(numbers))
-        except ExceptionGroup as errors:  # before Python 3.11.4, except* regroups what it raises
+        except ExceptionGroup as errors:
             if not all(isinstance(it, KotobaError) for it in errors.exceptions):
                 raise
             raise errors.exceptions[0] from None

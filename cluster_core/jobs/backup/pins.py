@@ -333,7 +333,6 @@ class Pins:
                     for group in info.partitions.groups:
                         tasks.create_task(hold_at(info.id, group))
         except (ExceptionGroup, TimeoutError) as error:
-            # Before Python 3.11.4, except* would regroup what it raises.
             errors = error.exceptions if isinstance(error, ExceptionGroup) else (error,)
             if not all(isinstance(it, KotobaError | TimeoutError) for it in errors):
                 raise

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.databases import Databases
@@ -56,7 +56,6 @@ __all__ = ["BackupRunner", "RunnerContext"]
 
 log = logging.getLogger("kotoba.backup")
 
-_T = TypeVar("_T")
 
 NOTE_EVERY_S: Final = 0.5
 """The interval between progress checkpoints, and so the work repeated after a crash."""
@@ -201,7 +200,7 @@ class BackupRunner:
             RetryBudget(self._patience_s), lambda: self._end(parts, copied, repository)
         )
 
-    async def _with_retries(self, patience: RetryBudget, act: Callable[[], Awaitable[_T]]) -> _T:
+    async def _with_retries[T](self, patience: RetryBudget, act: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await act()

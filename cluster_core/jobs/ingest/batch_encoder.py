@@ -17,7 +17,7 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
 from operator import add
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from libipld import decode_dag_cbor, encode_dag_cbor
 
@@ -70,8 +70,6 @@ _EDGE_BYTES: Final = sum(map(len, EDGE_FIXED)) + NONCE_BYTES + 2 * DIGEST_BYTES
 """The size of an edge's block without its label and properties."""
 _NO_VERTEX: Final = (b"", b"", b"")
 
-_T = TypeVar("_T")
-
 
 class Edges(NamedTuple):
     """The fields of first-version edges whose encoded labels have the same length."""
@@ -106,7 +104,7 @@ class Edges(NamedTuple):
         return table, near, self.text, LABEL_END, far, edge
 
 
-def _among_fixed(fixed: Iterable[_T], fields: Iterable[_T]) -> list[_T]:
+def _among_fixed[T](fixed: Iterable[T], fields: Iterable[T]) -> list[T]:
     """Interleave the fixed parts of a block with its fields, starting and ending with fixed."""
     first, *rest = fixed
     return [first, *chain(*zip(fields, rest, strict=True))]
@@ -267,4 +265,5 @@ def _label_sizes(blocks: list[bytes]) -> Column:
     short = first[:, 0].astype(int) - _EMPTY_TEXT
     sizes = np.where(short <= _SHORT_TEXT_MAX, short + 1, second[:, 0].astype(int) + 2)
     are_edges = begins.view(f"S{len(head)}")[:, 0] == head
-    return np.where(are_edges & (sizes > 1) & (sizes <= LABEL_BYTES_MAX), sizes, 0)
+    label_sizes: Column = np.where(are_edges & (sizes > 1) & (sizes <= LABEL_BYTES_MAX), sizes, 0)
+    return label_sizes

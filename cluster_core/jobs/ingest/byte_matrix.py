@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from importlib import import_module
 from itertools import accumulate, pairwise
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 __all__ = [
     "Column",
@@ -50,8 +50,6 @@ else:
 Matrix: TypeAlias = "NDArray[np.uint8]"
 Column: TypeAlias = "NDArray[Any]"
 """One value per row."""
-
-_T = TypeVar("_T")
 
 
 def matrix_of(strings: Sequence[bytes], width: int) -> Matrix:
@@ -142,6 +140,6 @@ def places_by(numbers: Column) -> Iterator[tuple[int, Column]]:
     return ((number, np.flatnonzero(numbers == number)) for number in occurring if number)
 
 
-def chosen(items: list[_T], places: Column) -> list[_T]:
+def chosen[T](items: list[T], places: Column) -> list[T]:
     """Select ``items`` at ``places``, which must be ascending."""
     return items if len(places) == len(items) else [items[at] for at in places.tolist()]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from compression import zstd
 from typing import Final
 
 import msgspec
@@ -17,7 +18,6 @@ from cluster_core.common.ports import GATHERED, Engine
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.indexes.derived import Pair
-from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 

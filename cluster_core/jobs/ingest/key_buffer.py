@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cluster_core.common.types import GroupId
 from cluster_core.replication.waiters import ignore_outcome
@@ -35,21 +35,18 @@ BRIEF_LINGER_S: Final = 0.05
 ENTRIES_MAX: Final = 8
 """The most entries in flight from this server."""
 
-_Run = TypeVar("_Run")
-_Result = TypeVar("_Result")
-
 
 @dataclass(slots=True)
-class _Entry(Generic[_Run, _Result]):
-    applied: asyncio.Task[_Result] = field(init=False)
-    runs: list[_Run] = field(default_factory=list)
+class _Entry[Run, Result]:
+    applied: asyncio.Task[Result] = field(init=False)
+    runs: list[Run] = field(default_factory=list)
     size: int = 0
     pages: int = 0
     added_at: float = 0.0
     due: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class KeyBuffer(Generic[_Run, _Result]):
+class KeyBuffer[Run, Result]:
     """Buffers runs by group and mode turn.
 
     ``load`` merges runs, proposes them if the group is still in that turn, and returns once
@@ -58,8 +55,8 @@ class KeyBuffer(Generic[_Run, _Result]):
 
     def __init__(
         self,
-        load: Callable[[GroupId, int, list[_Run]], Awaitable[_Result]],
-        size_of: Callable[[_Run], int],
+        load: Callable[[GroupId, int, list[Run]], Awaitable[Result]],
+        size_of: Callable[[Run], int],
         bytes_max: int = ENTRY_BYTES,
         linger_s: float = LINGER_S,
     ) -> None:
@@ -67,13 +64,13 @@ class KeyBuffer(Generic[_Run, _Result]):
         self._bytes_max = bytes_max
         self._linger_s = linger_s
         self._load = load
-        self._open: dict[tuple[GroupId, int], _Entry[_Run, _Result]] = {}
+        self._open: dict[tuple[GroupId, int], _Entry[Run, Result]] = {}
         """Entries that still accept runs. None of them has been proposed."""
         self._under_way = asyncio.Semaphore(ENTRIES_MAX)
 
     def add(
-        self, group: GroupId, turn: int, run: _Run, *, lingers: bool, pages: int = 1
-    ) -> Awaitable[_Result]:
+        self, group: GroupId, turn: int, run: Run, *, lingers: bool, pages: int = 1
+    ) -> Awaitable[Result]:
         """Buffer a run that counts as ``pages`` segments. The result completes when it is applied.
 
         ``lingers``: wait for more.
@@ -91,7 +88,7 @@ class KeyBuffer(Generic[_Run, _Result]):
             entry.due.set()
         return asyncio.shield(entry.applied)
 
-    async def _propose(self, group: GroupId, turn: int, entry: _Entry[_Run, _Result]) -> _Result:
+    async def _propose(self, group: GroupId, turn: int, entry: _Entry[Run, Result]) -> Result:
         seen = 0
         while seen < len(entry.runs) and not entry.due.is_set():
             seen = len(entry.runs)

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
@@ -36,7 +36,7 @@ from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_
 from cluster_core.jobs.ingest.key_buffer import BRIEF_LINGER_S, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -66,7 +66,6 @@ _CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
 """Tables in which one key may arrive with different values."""
 _SORTED: Final = b"".join(table for table in _GRAPH if table not in _CONTESTED)
 
-_T = TypeVar("_T")
 
 DataGroup = Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
 """The group id of a partition."""
@@ -100,7 +99,7 @@ _ENTER: Final = Method("restore.enter", _Enter, EMPTY)
 _PARCEL: Final = Method("restore.parcel", list[KeyRun], list[int])
 
 
-async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
+async def all_of[T](works: Iterable[Awaitable[T]]) -> list[T]:
     """Gather all results. Raises the first error, but only after all have finished."""
     outcomes = await asyncio.gather(*works, return_exceptions=True)
     results = []
@@ -131,13 +130,13 @@ class IngestPartitions:
         self.serve(_ENTER, self._serve_enter)
         self.serve(_PARCEL, self._serve_parcel)
 
-    async def ask(
+    async def ask[RequestT, ResponseT](
         self, group: GroupId, method: Method[RequestT, ResponseT], request: RequestT
     ) -> ResponseT:
         """Send a request to the leader of ``group`` and return its response."""
         return await self._router.call_leader(group, method, request, within(TIMEOUT_S))
 
-    async def insist(
+    async def insist[RequestT, ResponseT](
         self, group: GroupId, method: Method[RequestT, ResponseT], request: RequestT
     ) -> ResponseT:
         """Like :meth:`ask`, with retries, so that a transient error does not restart a long

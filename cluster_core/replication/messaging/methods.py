@@ -16,25 +16,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
-__all__ = ["EMPTY", "RAW", "TEXT", "Codec", "Method", "RequestT", "ResponseT"]
+__all__ = ["EMPTY", "RAW", "TEXT", "Codec", "Method"]
 
-_T = TypeVar("_T")
-RequestT = TypeVar("RequestT")
-ResponseT = TypeVar("ResponseT")
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 @dataclass(frozen=True, slots=True)
-class Codec(Generic[_T]):
+class Codec[T]:
     """The encoding of a body. ``decode`` raises one of ``UNREADABLE`` for a malformed one."""
 
-    encode: Callable[[_T], bytes]
-    decode: Callable[[bytes], _T]
+    encode: Callable[[T], bytes]
+    decode: Callable[[bytes], T]
 
     @staticmethod
     def msgpack(schema: object) -> Codec[Any]:
@@ -42,7 +39,7 @@ class Codec(Generic[_T]):
         return Codec(_encode, msgspec.msgpack.Decoder(schema).decode)
 
     @staticmethod
-    def optional(schema: type[ResponseT]) -> Codec[ResponseT | None]:
+    def optional[ResponseT](schema: type[ResponseT]) -> Codec[ResponseT | None]:
         """Like :meth:`msgpack`, with an empty body for None."""
         decode = msgspec.msgpack.Decoder(schema).decode
         return Codec(
@@ -67,7 +64,7 @@ RAW: Final[Codec[bytes]] = Codec(bytes, bytes)
 TEXT: Final[Codec[str]] = Codec(str.encode, bytes.decode)
 
 
-class Method(Generic[RequestT, ResponseT]):
+class Method[RequestT, ResponseT]:
     """An RPC method, for :meth:`PeerRpc.serve` and :meth:`PeerRpc.call`.
 
     - ``cancellable``: the handler is interrupted when its caller stops waiting.

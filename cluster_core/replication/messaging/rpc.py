@@ -21,7 +21,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
@@ -41,7 +41,7 @@ from cluster_core.errors import (
     error_from_fields,
 )
 from cluster_core.raft.messages import Message
-from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method
 
 __all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "Rpc", "decoded", "read_answer"]
 
@@ -102,10 +102,8 @@ RequestHandler = Callable[[NodeId, bytes], Awaitable[bytes]]
 InlineHandler = Callable[[NodeId, int, bytes], None]
 """A synchronous handler. It gets the request id, and calls ``reply`` or ``reply_error``."""
 
-_Answer = TypeVar("_Answer")
 
-
-def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
+def decoded[Answer](answer: bytes, decode: Callable[[bytes], Answer]) -> Answer:
     """Decode the result of :meth:`PeerRpc.request`. Raises OutcomeUnknown if it is malformed."""
     try:
         return decode(answer)
@@ -113,9 +111,9 @@ def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
         raise OutcomeUnknown("the response of a peer cannot be read") from None
 
 
-def read_answer(
-    answer: asyncio.Future[bytes], decode: Callable[[bytes], _Answer]
-) -> _Answer | None:
+def read_answer[Answer](
+    answer: asyncio.Future[bytes], decode: Callable[[bytes], Answer]
+) -> Answer | None:
     """Decode the result of :meth:`PeerRpc.ask`; None if it failed or is malformed."""
     if answer.cancelled() or answer.exception() is not None:
         return None
@@ -137,7 +135,7 @@ class Rpc(ABC):
     node_id: NodeId
     _handlers: dict[str, RequestHandler]
 
-    def serve(
+    def serve[RequestT, ResponseT](
         self,
         method: Method[RequestT, ResponseT],
         handler: Callable[[NodeId, RequestT], Awaitable[ResponseT]],
@@ -150,7 +148,7 @@ class Rpc(ABC):
 
         self.handle(method.name, serve, cancellable=method.cancellable, timeless=method.timeless)
 
-    async def call(
+    async def call[RequestT, ResponseT](
         self, node: NodeId, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
     ) -> ResponseT:
         """Call ``method`` on ``node``. Raises like :meth:`request`, or OutcomeUnknown if the
@@ -172,7 +170,7 @@ class Rpc(ABC):
                 raise NoLeader(error.detail) from error
             raise
 
-    async def call_each(
+    async def call_each[RequestT, ResponseT](
         self,
         nodes: Iterable[NodeId],
         method: Method[RequestT, ResponseT],
@@ -189,7 +187,9 @@ class Rpc(ABC):
                 raise outcome
         return responses
 
-    def notify(self, peer: NodeId, method: Method[RequestT, None], request: RequestT) -> None:
+    def notify[RequestT](
+        self, peer: NodeId, method: Method[RequestT, None], request: RequestT
+    ) -> None:
         """Call ``method`` on ``peer`` without a response. The request may be lost."""
         self.tell(peer, method.name, method.request.encode(request))
 

@@ -23,7 +23,7 @@ _ROOM_FILES: Final = 4
 
 _Pair = tuple[bytes, bytes]
 
-Steps = Generator[bytes | SstSpool, None, None]
+Steps = Generator[bytes | SstSpool]
 """Payloads. An empty one ends a time slice, and a spool must be converted before the next step."""
 
 

@@ -162,7 +162,7 @@ class Sender:
         try:
             arrived = await self._transfer(replica, target, node)
             self.sent += 1
-        except (Overloaded, StorageFull):
+        except Overloaded, StorageFull:
             await asyncio.sleep(BUSY_S - BUSY_SPACING_S)
             async with self._busy_queues[node]:
                 await asyncio.sleep(BUSY_SPACING_S)
@@ -314,7 +314,7 @@ class _Outgoing:
             self._require_leading()
             try:
                 return decode_position(await self._channel(body))
-            except (Unreachable, Unavailable, StorageFull):
+            except Unreachable, Unavailable, StorageFull:
                 if not patient or loop.time() >= deadline:
                     raise
                 await asyncio.sleep(RETRY_S)

@@ -166,7 +166,7 @@ class Staging:
                     break
                 await asyncio.sleep(_BACKLOG_POLL_S)
             await self._engine.ssts.ingest(parts)
-        except (StorageFailed, StorageFull):
+        except StorageFailed, StorageFull:
             self._write(self._engine.batch())  # the host learns of a stopped store from a write
             raise
 

@@ -678,7 +678,7 @@ async def _ask(bootstrap: Bootstrap, peer: str, transport: Transport) -> None:
         bootstrap.on_report(peer, decode_report(answer))
     except NoNode as error:
         bootstrap.on_report(peer, None, error.detail)
-    except (Unreachable, Unavailable):
+    except Unreachable, Unavailable:
         bootstrap.on_report(peer, None)
     except KotobaError as error:
         bootstrap.on_report(peer, None, f"{peer} refuses: {error.detail}")

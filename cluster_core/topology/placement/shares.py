@@ -7,14 +7,11 @@ partition, and a zone only a few (``zones.py``). Any excess is divided among the
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
-from typing import TypeVar
 
 from cluster_core.common.types import NodeId
 from cluster_core.topology.placement.zones import Zone, most_in_one
 
 __all__ = ["shares"]
-
-K = TypeVar("K", bound=Hashable)
 
 
 def shares(
@@ -40,7 +37,9 @@ def shares(
     return found
 
 
-def _divided(whole: float, weights: Mapping[K, int], most: Mapping[K, float]) -> dict[K, float]:
+def _divided[K: Hashable](
+    whole: float, weights: Mapping[K, int], most: Mapping[K, float]
+) -> dict[K, float]:
     """Divide ``whole`` in proportion to ``weights``, capping each part at its ``most``."""
     parts: dict[K, float] = {}
     while left := [one for one in weights if one not in parts]:

@@ -268,7 +268,7 @@ class Claimant:
                 if not grant.is_granted or self._has_ended:
                     return Acquisition.NOT_GRANTED
                 is_current &= grant.is_current
-        except (NoLeader, OutcomeUnknown, Unavailable):
+        except NoLeader, OutcomeUnknown, Unavailable:
             return Acquisition.NOT_GRANTED
         self._record(claim)
         return Acquisition.CURRENT if is_current else Acquisition.STALE
@@ -310,7 +310,7 @@ class Claimant:
             for node in list(self._requester.asked):
                 request = self._requester.request(node, self._statement, Claim(), confirms=True)
                 await self._requester.send(node, request, deadline)
-        except (NoLeader, OutcomeUnknown, Unavailable):
+        except NoLeader, OutcomeUnknown, Unavailable:
             self._note_loss()
 
     async def require_held(self, deadline: float) -> None:

@@ -254,7 +254,7 @@ class ClaimLeader:
             if is_current and (read_set.entries or evaluation.is_written_after(read_set.since)):
                 try:
                     validate_read_set(evaluation, read_set, self._limits)
-                except (Outdated, Conflict):
+                except Outdated, Conflict:
                     is_current = False
         return _Drain.CURRENT if is_current else _Drain.STALE
 

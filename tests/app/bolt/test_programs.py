@@ -117,7 +117,7 @@ def test_bank_transfers_are_neither_lost_nor_duplicated_when_a_server_is_killed(
                 with driver.session() as session:
                     session.execute_write(transfer, number, *accounts)
                 done.add(number)
-            except (IncompleteCommit, DatabaseError):
+            except IncompleteCommit, DatabaseError:
                 in_doubt.add(number)
 
     def go_on() -> None:

@@ -44,7 +44,7 @@ class Reader:
                             unsure, self.resolved = [], message["timestamp"]
                         else:
                             unsure.append(message)
-            except (OSError, websockets.WebSocketException):
+            except OSError, websockets.WebSocketException:
                 pass
             self.node += 1
             await asyncio.sleep(0.05)

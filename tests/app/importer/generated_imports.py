@@ -148,7 +148,7 @@ def stored(options):
             return None
         for row in rows:
             properties_from_json(row.properties)
-    except (BadSource, CommandFailed, RequestError):
+    except BadSource, CommandFailed, RequestError:
         return None
     nodes = [(row.key, [row.labels, row.properties]) for row in rows if isinstance(row, NodeRow)]
     edges = [row for row in rows if isinstance(row, EdgeRow)]

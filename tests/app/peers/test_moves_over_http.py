@@ -59,7 +59,7 @@ async def write(at: KotobaCluster, number: int) -> None:
             return
         except StorageFull:
             raise
-        except (RetryError, OutcomeUnknown):
+        except RetryError, OutcomeUnknown:
             continue
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Literal, Protocol, TypeVar
+from typing import Any, Final, Literal, Protocol
 
 __all__ = ["REJECTED", "UNKNOWN", "Model", "Operation", "Rejected", "Result", "check"]
 
@@ -57,10 +57,7 @@ class Operation:
         assert self.returned is None or self.call < self.returned
 
 
-State = TypeVar("State", bound=Hashable)
-
-
-class Model(Protocol[State]):
+class Model[State: Hashable](Protocol):
     """The sequential specification of an object, as a state machine."""
 
     def initial(self) -> State: ...
@@ -115,7 +112,7 @@ def _by_key(history: Iterable[Operation]) -> dict[Hashable, list[Operation]]:
     return keys
 
 
-class _Search(Generic[State]):
+class _Search[State: Hashable]:
     """The backtracking search for one key.
 
     Events are numbered 1 to n in history order and form a doubly linked list, from which linearized

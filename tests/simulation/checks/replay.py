@@ -9,17 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from cluster_core.common.types import Timestamp
 
 __all__ = ["Happened", "replay"]
 
-State = TypeVar("State")
-
 
 @dataclass(slots=True, kw_only=True)
-class Happened(Generic[State]):
+class Happened[State]:
     """A recorded transaction. Each step updates the model and returns the expected result."""
 
     name: str
@@ -34,7 +32,7 @@ class Happened(Generic[State]):
     """True for a blind write, whose timestamp is independent of those of other partitions."""
 
 
-def replay(history: Sequence[Happened[State]], state: State) -> None:
+def replay[State](history: Sequence[Happened[State]], state: State) -> None:
     """Replay ``history`` in timestamp order, asserting its results and its real-time order."""
     ordered = sorted(history, key=lambda one: (one.timestamp, not one.wrote))
     for place, one in enumerate(ordered):

@@ -228,7 +228,7 @@ class BankClient(Client):
         call = self.history.position()
         try:
             rows = await self._snapshot(self.bank.everybody, as_of, node)
-        except (HistoryCollected, InvalidRequest):
+        except HistoryCollected, InvalidRequest:
             # The timestamp is below the GC threshold, or in the future of an isolated server whose
             # clock jumped back.
             assert past, "the present is never out of reach"

@@ -118,7 +118,7 @@ class DetachClient(Client):
                 operations.append(BatchOperation(spoke, None, {"target_cid": "hub"}))
         try:
             made, note = await self._transact(operations)
-        except (Unsure, NotFound):
+        except Unsure, NotFound:
             return
         hub, *edges = made.results
         sources = [hub.digest if number % 2 else leaf for number, leaf in enumerate(leaves)]
@@ -207,7 +207,7 @@ class DetachClient(Client):
                     query, as_of=moment if past else None, timeout_ms=timeout_ms
                 )
             )
-        except (HistoryCollected, InvalidRequest, Unsure, NotExecuted):
+        except HistoryCollected, InvalidRequest, Unsure, NotExecuted:
             return  # below the GC threshold, ahead of the server's clock, or no response
         if past:
             standing, gone = moment <= hub.untouched, bool(hub.gone) and moment >= hub.gone

@@ -58,7 +58,7 @@ class FeedReader:
             except HistoryCollected:
                 self._note("was away for too long")
                 self._give_up()
-            except (TimeoutError, ProcessDied, KotobaError, SlowReader):
+            except TimeoutError, ProcessDied, KotobaError, SlowReader:
                 pass
             self._unsure.clear()
             await asyncio.sleep(self._random.uniform(0, 0.2))

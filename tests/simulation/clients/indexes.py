@@ -71,7 +71,7 @@ class IndexClient(Client):
             await self._attempt(
                 lambda cluster, timeout_ms: cluster.drop_index(label, name, timeout_ms=timeout_ms)
             )
-        except (Unsure, NotFound):
+        except Unsure, NotFound:
             return
         self.world.note(f"{self.name} drops the index on {label}.{name}")
 
@@ -95,7 +95,7 @@ class IndexClient(Client):
             labels, edge_label = ((), label) if label == "LINKS" else ((label,), None)
             count = Count(of=of, labels=labels, label=edge_label, where=where)  # type: ignore[arg-type]
             counted = await self._ask_query(count, at=found.timestamp)
-        except (Unsure, NotExecuted, HistoryCollected, InvalidRequest):
+        except Unsure, NotExecuted, HistoryCollected, InvalidRequest:
             return
         assert every.cursor is None
         rows = [row for row in every.rows if label in _labels_of(row)]

@@ -43,7 +43,7 @@ RIVALS: Final = 3
 PAUSE_S: Final = 0.25
 """The mean time between bursts."""
 
-_Program = Generator[Step, list[int], None]
+_Program = Generator[Step, list[int]]
 """Yields the statements of a transaction, and is sent the rows of each."""
 
 

@@ -19,7 +19,7 @@ import random
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import (
@@ -53,7 +53,6 @@ from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["Client", "Entity", "History", "NotExecuted"]
 
-T = TypeVar("T")
 
 _ATTEMPT_MS: Final = (100, 300, 1_000, 3_000)
 """Timeouts for one attempt. They straddle the internal timeouts, so that a retry can find the
@@ -238,7 +237,7 @@ class Client:
         call, began = self.history.position(), self.world.loop.time()
         try:
             result, note = await self._write(operation)
-        except (Unsure, NotFound):
+        except Unsure, NotFound:
             return None
         entity = Entity(kind, result.digest, result.partition, [result.version], source, target)
         self._acknowledge(entity, models.Create(value), result, call, began, note)
@@ -333,7 +332,7 @@ class Client:
         except NotFound:
             rows: list[Any] = []
             note = f"t={began:.3f}"
-        except (Unsure, NotExecuted):
+        except Unsure, NotExecuted:
             return False
         else:
             rows = result.rows
@@ -363,7 +362,7 @@ class Client:
             attempts=attempts,
         )
 
-    async def _attempt(
+    async def _attempt[T](
         self,
         request: Callable[[KotobaCluster, int], Coroutine[Any, Any, T]],
         node: SimNode | None = None,
@@ -406,7 +405,7 @@ class Client:
         self.world.note(f"{self.name} {text} [{note}]")
 
 
-def _ask(
+def _ask[T](
     request: Callable[[KotobaCluster, int], Coroutine[Any, Any, T]],
     timeout_ms: int,
     cluster: KotobaCluster,

@@ -17,14 +17,13 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from cluster_core.common.scheduling.scheduler import SCHEDULER, Scheduler
 from cluster_core.cypher.runtime.vectors import arrow
 
 __all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop", "run_at_once"]
 
-T = TypeVar("T")
 
 _log = logging.getLogger(__name__)
 _log.addHandler(logging.NullHandler())
@@ -195,12 +194,12 @@ class Process:
         tasks = [reference() for reference in self._tasks]
         return [task for task in tasks if task is not None and not task.done()]
 
-    def call(self, function: Callable[..., T], *args: Any) -> T:
+    def call[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call ``function`` in this process, which owns any tasks and timers that it starts."""
         assert self.alive
         return self.context.copy().run(function, *args)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         """Run ``coroutine`` in this process. The future fails with ProcessDied if it is killed."""
         answer: asyncio.Future[T] = self._loop.create_future()
         if not self.alive:
@@ -236,15 +235,15 @@ class Process:
         self._tasks.clear()
 
 
-class _Task(asyncio.Task[T]):
+class _Task[T](asyncio.Task[T]):
     owner: Process | None
 
 
-class _Future(asyncio.Future[T]):
+class _Future[T](asyncio.Future[T]):
     owner: Process | None
 
 
-def _hand_over(done: asyncio.Task[T], answer: asyncio.Future[T]) -> None:
+def _hand_over[T](done: asyncio.Task[T], answer: asyncio.Future[T]) -> None:
     if done.cancelled():
         if not answer.done():
             answer.set_exception(AssertionError("a request was cancelled by its own node"))
@@ -258,7 +257,7 @@ def _hand_over(done: asyncio.Task[T], answer: asyncio.Future[T]) -> None:
         answer.set_exception(error)
 
 
-def _make_task(
+def _make_task[T](
     loop: SimLoop,
     coroutine: Coroutine[Any, Any, T],
     *,
@@ -294,7 +293,7 @@ def _owner_of(source: Any) -> Process | None:
     return getattr(source, "owner", None)
 
 
-async def run_at_once(steps: Generator[int, None, T]) -> T:
+async def run_at_once[T](steps: Generator[int, None, T]) -> T:
     """Replace the algorithms' ``run_steps``, which needs a thread."""
     try:
         while True:

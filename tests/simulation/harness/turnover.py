@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import DATA, RAFT
@@ -26,7 +26,6 @@ from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["Turnover"]
 
-T = TypeVar("T")
 
 MEMBERS_MIN: Final = 3
 MEMBERS_MAX: Final = 6
@@ -167,7 +166,7 @@ class Turnover:
             return False
         try:
             await node.ask(_synced)
-        except (ProcessDied, KotobaError):
+        except ProcessDied, KotobaError:
             return False
         return True
 
@@ -187,7 +186,7 @@ class Turnover:
     async def _until_whole(self) -> None:
         await self._until(_require_whole)
 
-    async def _until(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
+    async def _until[T](self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
         """Retry on random servers until one succeeds. They may first have to detect a failure."""
         while True:
             answer = await self._ask_some(request)
@@ -195,7 +194,7 @@ class Turnover:
                 return answer
             await asyncio.sleep(ASK_AGAIN_S)
 
-    async def _ask_some(
+    async def _ask_some[T](
         self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]
     ) -> T | None:
         node = self.random.choice(self.world.nodes)
@@ -203,7 +202,7 @@ class Turnover:
             return None
         try:
             return await node.ask(request)
-        except (ProcessDied, KotobaError):
+        except ProcessDied, KotobaError:
             return None
 
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.files.folder import MemoryFolder
@@ -43,7 +43,6 @@ from tests.simulation.harness.volume import SimVolume
 
 __all__ = ["RESERVE_BYTES", "SIM_CONFIG", "SimNode", "World", "play", "simulate"]
 
-T = TypeVar("T")
 
 SIM_CONFIG: Final = ClusterConfig(
     partition_count=4,
@@ -242,7 +241,7 @@ class SimNode:
         self._cluster = self.volume.engine = self._transport = None
         await process.kill()
 
-    async def ask(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
+    async def ask[T](self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
         """Run a request inside the server. Raises ProcessDied if it is down or crashes."""
         if not self.alive:
             raise ProcessDied(self.name)

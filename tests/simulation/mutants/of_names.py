@@ -68,7 +68,7 @@ def treats_locks_as_collisions(patch: pytest.MonkeyPatch) -> None:
     def impatient(evaluation: Evaluation, parts: Sequence[Part], **how: Any) -> Any:
         try:
             return make(evaluation, parts, **how)
-        except (LocksHeld, Conflict):
+        except LocksHeld, Conflict:
             if any(isinstance(part, PutEdge) for part in parts):
                 raise NameTaken("somebody has it, or will") from None
             raise

@@ -55,7 +55,7 @@ def asks_again_for_answered_partitions(patch: pytest.MonkeyPatch) -> None:
         async def noting(server: Any, some: Any) -> Any:
             try:
                 return await ask(server, some)
-            except (RetryError, OutcomeUnknown):
+            except RetryError, OutcomeUnknown:
                 failed.add(server)
                 raise
 
@@ -73,7 +73,7 @@ def skips_a_failed_holder(patch: pytest.MonkeyPatch) -> None:
         async def tolerant(server: Any, some: Any) -> Any:
             try:
                 return await ask(server, some)
-            except (RetryError, OutcomeUnknown):
+            except RetryError, OutcomeUnknown:
                 return None
 
         return [it for it in await scatter(self, partitions, tolerant, **how) if it is not None]

@@ -67,7 +67,7 @@ def ignores_the_term_of_a_proposal(patch: pytest.MonkeyPatch) -> None:
 def rejects_without_confirming_leadership(patch: pytest.MonkeyPatch) -> None:
     """A possibly deposed leader returns rejections and stored responses without confirmation."""
 
-    def trusting(self: confirm) -> Generator[Any, None, None]:
+    def trusting(self: confirm) -> Generator[Any]:
         return
         yield
 

@@ -168,7 +168,7 @@ async def fail_a_creation_that_is_repaired(world: World) -> None:
 async def _require_accepted(write: Awaitable[object], otherwise: str) -> None:
     try:
         await write
-    except (AlreadyExists, ConstraintViolated):
+    except AlreadyExists, ConstraintViolated:
         raise AssertionError(otherwise) from None
 
 

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pytest
 
@@ -62,8 +62,6 @@ from tests.simulation.schedules.steps import (
 )
 from tests.simulation.schedules.unique_keys import until_index_is
 
-T = TypeVar("T")
-
 _SWITCH: Final = ("fencing", "fenced", "handing_over", "following")
 """The states of the primary during a switchover."""
 
@@ -93,7 +91,7 @@ async def come_to(world: World, *states: str) -> StandbyState:
     return standby_state_of(world)
 
 
-async def insist(world: World, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
+async def insist[T](world: World, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
     """Retry the request on random servers until it succeeds."""
     for _ in range(100):
         with suppress(*_LOST):

@@ -217,7 +217,7 @@ async def _try_to_create(stage: _Stage, email: str) -> Timestamp | None:
     create = CreateNode(("Person",), {"email": email})
     try:
         return (await transact(stage.node, UpdateNode(stage.y, {"m": 1}), create)).timestamp
-    except (AlreadyExists, Conflict):  # Conflict once the key's partition has retired it
+    except AlreadyExists, Conflict:  # Conflict once the key's partition has retired it
         return None
     except OutcomeUnknown:  # the conflict is retried until the deadline, so its answer may be late
         people = await _cypher(stage.node, "MATCH (p:Person) RETURN count(p)")

@@ -275,6 +275,6 @@ async def write_in_every_order(world: World) -> None:
     try:
         async with asyncio.timeout(60):
             await asyncio.gather(*(hammer(world.nodes[n % 3], n) for n in range(6)))
-    except (KotobaError, TimeoutError):
+    except KotobaError, TimeoutError:
         raise AssertionError("transactions block each other") from None
     assert len(set(await read(world.nodes[0], *vertices))) == 1

@@ -81,7 +81,7 @@ class Trial:
             number += 1
             try:
                 self.made.append((await execute(node, operation, timeout_ms=2_000)).digest)
-            except (KotobaError, ProcessDied):
+            except KotobaError, ProcessDied:
                 await asyncio.sleep(0.02)
 
     @property

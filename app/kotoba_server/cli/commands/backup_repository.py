@@ -7,7 +7,7 @@ import json
 import os
 import time
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.common.hlc import first_of_ms, format_timestamp, parse_timestamp, rfc3339
@@ -30,8 +30,6 @@ from kotoba_server.platforms import is_posix, needs_posix
 
 __all__ = ["check", "expire", "print_rows", "show"]
 
-T = TypeVar("T")
-
 
 def _repository(target: str) -> BackupRepository:
     """Open the target with the user's own permissions and credentials."""
@@ -51,7 +49,7 @@ def _chosen() -> str | None:
     return name and name.lower()
 
 
-def _run(work: Coroutine[Any, Any, T]) -> T:
+def _run[T](work: Coroutine[Any, Any, T]) -> T:
     try:
         return asyncio.run(work)
     except InvalidRequest as error:

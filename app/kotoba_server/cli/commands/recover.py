@@ -12,7 +12,7 @@ import time
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from rich.table import Table
@@ -42,8 +42,6 @@ from kotoba_server.connection.single_request import listens_at
 from kotoba_server.private_files import give_to_owner, write_privately
 
 __all__ = ["apply_plan", "inspect_node", "make_plan", "recover"]
-
-T = TypeVar("T")
 
 
 def recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
@@ -104,7 +102,7 @@ def apply_plan(file: Path, data_dir: Path) -> None:
 # Stores and files
 
 
-def _run(work: Coroutine[Any, Any, T]) -> T:
+def _run[T](work: Coroutine[Any, Any, T]) -> T:
     try:
         return asyncio.run(work)
     except KotobaError as error:
@@ -140,7 +138,7 @@ class _Versioned(msgspec.Struct):
     format: int
 
 
-def _read(file: Path, kind: type[T]) -> T:
+def _read[T](file: Path, kind: type[T]) -> T:
     """Read an inspection or a plan. Raises CommandFailed."""
     try:
         data = file.read_bytes()

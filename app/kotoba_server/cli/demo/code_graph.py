@@ -131,7 +131,7 @@ def _parse(path: Path, graph: CodeGraph) -> ast.Module | None:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             tree = ast.parse(source)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         graph.skipped.append(path)
         return None
     graph.files += 1

@@ -104,7 +104,7 @@ def demo() -> int:
         with LocalCluster(3) as cluster:
             try:
                 asyncio.run(_Story(console, cluster).tell())
-            except (DemoFailed, ClusterFailed, KotobaError):
+            except DemoFailed, ClusterFailed, KotobaError:
                 cluster.keep()
                 raise
     except (DemoFailed, ClusterFailed, KotobaError) as error:

@@ -14,10 +14,7 @@ _NEEDS_QUOTES: Final = re.compile(r'[",;\t\r\n]|\A\s|\s\Z|\A\Z')
 
 
 def line_of(cells: Iterable[str | None], delimiter: str) -> str:
-    """Format one record. As in PostgreSQL, null is an empty field and the empty string is ``""``.
-
-    The ``csv`` module cannot tell them apart before Python 3.12.
-    """
+    """Format one record. As in PostgreSQL, null is an empty field and an empty string is ``""``."""
     line = delimiter.join(["" if cell is None else _field(cell) for cell in cells])
     return f"{line}\n" if line else '""\n'  # readers skip an empty line
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 import tempfile
 from collections import deque
 from collections.abc import Iterator, Sized
+from compression import zstd
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, Final
 
 import msgspec
 
-from cluster_core.jobs.archive.compression import zstd
 from kotoba_server.cli.exports.atomic_files import write_errors
 from kotoba_server.importer.progress import Meter
 

@@ -100,7 +100,7 @@ def _history() -> History:
     try:
         path = Path.home() / HISTORY
         path.touch(mode=0o600)
-    except (OSError, RuntimeError):  # no writable home folder
+    except OSError, RuntimeError:  # no writable home folder
         return InMemoryHistory()
     return _HistoryWithoutPasswords(path)
 

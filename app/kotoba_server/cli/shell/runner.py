@@ -240,7 +240,7 @@ class Runner:
     def _print(self, text: str) -> None:
         print(text, file=sys.stderr if self._is_saving or self._as_json else sys.stdout)
 
-    def _lines(self, statement: str, fields: Mapping[str, Any]) -> Generator[Any, None]:
+    def _lines(self, statement: str, fields: Mapping[str, Any]) -> Generator[Any]:
         body = {"statement": statement, "parameters": self.parameters, **fields}
         try:
             content = orjson.dumps(body)

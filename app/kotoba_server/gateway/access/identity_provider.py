@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import jwt
@@ -40,8 +40,6 @@ WAITERS_MAX: Final = 128
 _RSA: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 ALGORITHMS: Final = (*_RSA, "ES256", "ES384", "ES512", "EdDSA")
 """Only asymmetric ones: with HMAC, anyone could sign with a published key."""
-
-T = TypeVar("T")
 
 
 class Metadata(msgspec.Struct, frozen=True):
@@ -201,7 +199,7 @@ class IdentityProvider:
         if not published:
             raise Unreachable(f"{source} has no public key for signatures")
 
-    async def _get(self, url: str, kind: type[T]) -> T:
+    async def _get[T](self, url: str, kind: type[T]) -> T:
         """Download a JSON document. Raises Unreachable."""
         parts, body = urlsplit(url), bytearray()
         port = parts.port or (443 if parts.scheme == "https" else 80)
@@ -248,7 +246,7 @@ def _signing_key(jwk: dict[str, Any]) -> SigningKey | None:
     """Return None unless ``jwk`` is a public key for signatures. RFC 7517, 5 ignores the others."""
     try:
         key = jwt.PyJWK(jwk)
-    except (jwt.PyJWTError, TypeError, KeyError, NotImplementedError):
+    except jwt.PyJWTError, TypeError, KeyError, NotImplementedError:
         return None
     if key.algorithm_name not in ALGORITHMS or jwk.get("use", "sig") != "sig" or "d" in jwk:
         return None

@@ -127,7 +127,7 @@ class _Socket:
             if isinstance(name, str) and isinstance(password, str):
                 return Credentials(name, password)
             return Credentials(None, document["key"])
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise Unauthorized(
                 'The first message must be {"key": "…"} or {"user": "…", "password": "…"}'
             ) from None

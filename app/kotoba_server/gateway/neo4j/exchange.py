@@ -176,7 +176,7 @@ class Exchange:
                     separator = b","
         return part
 
-    async def _parts(self, part: CypherResult) -> AsyncGenerator[CypherResult, None]:
+    async def _parts(self, part: CypherResult) -> AsyncGenerator[CypherResult]:
         try:
             if part.truncated:
                 raise InvalidRequest("A transaction of /v1/cypher cannot return so many rows here")

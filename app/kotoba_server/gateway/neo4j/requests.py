@@ -6,7 +6,7 @@ import re
 from base64 import b64decode
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pydantic import BaseModel, ValidationError
 from starlette.types import Receive, Scope
@@ -24,7 +24,6 @@ from kotoba_server.gateway.schemas.cypher import DEPTH_MAX
 
 __all__ = ["TYPED", "parameters_from", "read_request", "response_type"]
 
-M = TypeVar("M", bound=BaseModel)
 
 TYPED: Final = b"application/vnd.neo4j.query"
 _MEDIA_TYPES: Final = frozenset((JSON, TYPED, *(TYPED + b".v1.%d" % minor for minor in range(3))))
@@ -52,7 +51,7 @@ def response_type(accept: str) -> bytes:
     return TYPED if weights[TYPED] and weights[TYPED] >= weights[JSON] else JSON
 
 
-async def read_request(
+async def read_request[M: BaseModel](
     bodies: Bodies, scope: Scope, receive: Receive, allocation: Allocation, model: type[M]
 ) -> tuple[M | None, bool]:
     """Return the request, which is None without a body, and whether its parameters are typed."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 from pydantic import ValidationError
@@ -45,7 +45,6 @@ __all__ = [
     "read_transaction",
 ]
 
-T = TypeVar("T")
 
 VALUES_PER_OPERATION: Final = 10
 """Parsing this many values costs at most as much as one operation without values."""
@@ -116,7 +115,7 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
     return request.operations
 
 
-async def parse_in_runs(
+async def parse_in_runs[T](
     body: bytes,
     parse: Callable[[bytes], Sequence[T] | None],
     operations_max: int,
@@ -278,7 +277,7 @@ def _line(text: bytes) -> Line:
 def _ref_of(text: bytes) -> str | None:
     try:
         ref = from_json(text).get("ref")
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return None
     return ref if isinstance(ref, str) else None
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from pydantic import TypeAdapter, ValidationError
 from starlette.types import Message, Receive, Scope
@@ -42,7 +42,6 @@ __all__ = [
     "request_of",
 ]
 
-M = TypeVar("M", bound=RequestModel)
 
 JSON_ONLY: Final = frozenset({JSON})
 
@@ -124,7 +123,7 @@ class Bodies:
             parameters_of(scope["query_string"], NoParameters)
         return await self.read(scope, receive, headers, bytes_max, setting, allocation)
 
-    async def request(
+    async def request[M: RequestModel](
         self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int
     ) -> M:
         """Read and validate the JSON body of a route that takes no query parameters."""
@@ -159,7 +158,7 @@ async def pause_after(body: bytes) -> None:
         await give_way()
 
 
-def model_of(adapter: TypeAdapter[M], body: bytes) -> M:
+def model_of[M: RequestModel](adapter: TypeAdapter[M], body: bytes) -> M:
     """Validate ``body`` and reject unknown fields. Duplicate keys are not detected here."""
     refuse_very_many_values(body)
     try:
@@ -170,7 +169,7 @@ def model_of(adapter: TypeAdapter[M], body: bytes) -> M:
     return request
 
 
-def request_of(adapter: TypeAdapter[M], body: bytes) -> M:
+def request_of[M: RequestModel](adapter: TypeAdapter[M], body: bytes) -> M:
     """Like :func:`model_of`, but reject duplicate keys too."""
     request = model_of(adapter, body)
     refuse_repeated_keys(body)

@@ -47,7 +47,7 @@ async def read_edge_batch(
     def parse_run(text: bytes) -> list[BatchOperation] | None:
         try:
             return _read_run(text, limits.entity_items_max)
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             return None
 
     return await parse_in_runs(body, parse_run, limits.batch_operations_max, bytes_max, time_slice)

@@ -74,7 +74,7 @@ def _without_property_lists(text: bytes) -> bytes:
         for properties in filter(None, (operation.properties, operation.on_create)):
             names = len(_NAMES.decode(properties))
             text = text.replace(bytes(properties), b"," * names, 1)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     return text
 

@@ -178,7 +178,7 @@ def _whole_items(window: bytes) -> tuple[int, int]:
     marks = np.frombuffer(text, np.uint8)[places]
     marks[np.logical_xor.accumulate(marks == ord('"'))] = 0  # these are inside strings
     depths = _DEPTH_CHANGE[marks].cumsum()
-    _require_shallow(depths.max(initial=0))
+    _require_shallow(int(depths.max(initial=0)))
     ends = np.flatnonzero(depths < 0)[:1]
     if not len(ends):
         ends = np.flatnonzero((depths == 0) & (marks == ord(",")))

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from io import BytesIO
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from pydantic import BaseModel, ValidationError
@@ -56,9 +56,6 @@ PARAMETERS_MAX: Final = 32
 IDEMPOTENCY_KEY_CHARACTERS_MAX: Final = 256
 
 _SINGULAR: Final = (b"content-type", b"idempotency-key", b"if-match", b"kotoba-session")
-
-P = TypeVar("P", bound=BaseModel)
-T = TypeVar("T")
 
 
 def headers_of(scope: Mapping[str, Any]) -> Headers:
@@ -137,7 +134,7 @@ async def _read_rest(receive: Any, first: bytes, bytes_max: int) -> bytes:
     return body.getvalue()
 
 
-async def while_connected(
+async def while_connected[T](
     receive: Any, work: Coroutine[Any, Any, T], stop: Callable[[], None] | None = None
 ) -> T:
     """Await ``work``. If the client disconnects, cancel it and raise ClientGone.
@@ -189,7 +186,7 @@ def given_in(query_string: bytes) -> dict[str, str]:
     return parameters
 
 
-def parameters_of(query_string: bytes, model: type[P]) -> P:
+def parameters_of[P: BaseModel](query_string: bytes, model: type[P]) -> P:
     """Validate the query string against ``model``."""
     try:
         return model.model_validate_strings(given_in(query_string))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import orjson
@@ -68,7 +68,6 @@ ROWS_PER_TURN: Final = 200
 BYTES_PER_TURN: Final = 256 << 10
 """Bounds a time slice of large rows."""
 
-T = TypeVar("T")
 
 NO_STORE: Final = (b"cache-control", b"no-store")
 _JSON: Final = (b"content-type", b"application/json")
@@ -142,7 +141,7 @@ async def transaction_response(
     return json_response(document, session_header(max(result.timestamp, session)))
 
 
-async def _array(
+async def _array[T](
     items: Iterable[T], render: Callable[[T], Mapping[str, Any]], time_slice: TimeSlice
 ) -> orjson.Fragment:
     """Render a JSON array in time slices, because 10,000 rows take 0.1 s."""

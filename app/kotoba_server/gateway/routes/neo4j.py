@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import formatdate
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
 
 import msgspec
@@ -50,7 +50,6 @@ from kotoba_server.gateway.schemas.values import Omissible
 
 __all__ = ["router"]
 
-M = TypeVar("M", bound=BaseModel)
 _Step = Literal["run", "begin", "continue", "commit", "rollback"]
 _Handler = Callable[[Request, _Step, Exchange, Allocation], Awaitable[Response]]
 
@@ -121,7 +120,7 @@ async def _query(
     return SlicedResponse(memoryview(body), 202, media_type=media_type.decode())
 
 
-async def _read(
+async def _read[M: BaseModel](
     request: Request, exchange: Exchange, allocation: Allocation, model: type[M], stack: ExitStack
 ) -> tuple[M | None, bool]:
     """Read the body, and then enter the path's transaction, which a bad body rolls back too."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from fastapi import Depends, Request, Response
@@ -32,7 +32,6 @@ from kotoba_server.gateway.status_handlers import (
 
 __all__ = ["router"]
 
-T = TypeVar("T")
 
 router: Final = new_router(tags=["cluster"], dependencies=[Depends(no_parameters)])
 
@@ -150,7 +149,7 @@ async def _database_state(database: ServedCluster) -> DatabaseState:
     )
 
 
-async def _or_none(asked: Awaitable[T]) -> T | None:
+async def _or_none[T](asked: Awaitable[T]) -> T | None:
     try:
         return await asked
     except KotobaError:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAliasType
 
 from pydantic import Field, TypeAdapter
-from typing_extensions import TypeAliasType
 
 from cluster_core.common.types import Consistency
 from kotoba_server.gateway.schemas.queries import StalenessMs

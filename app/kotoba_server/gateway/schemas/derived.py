@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import cache
 from itertools import pairwise
 from types import GenericAlias
-from typing import Annotated, Any, TypeVar, cast, get_args, get_origin
+from typing import Annotated, Any, cast, get_args, get_origin
 
 import msgspec
 from pydantic import Field, create_model
@@ -18,12 +18,11 @@ from kotoba_server.gateway.schemas.values import ResponseModel
 
 __all__ = ["derived_from"]
 
-M = TypeVar("M", bound=ResponseModel)
 
 _models: dict[type, type[ResponseModel]] = {}
 
 
-def derived_from(struct: type[msgspec.Struct]) -> Callable[[type[M]], type[M]]:
+def derived_from[M: ResponseModel](struct: type[msgspec.Struct]) -> Callable[[type[M]], type[M]]:
     """Give a model the fields of ``struct``, each required and described by its docstring there.
 
     The model declares only the fields that differ (in type, examples or default) and additional

@@ -5,11 +5,10 @@ They document the output of :func:`kotoba_server.gateway.routes.events.event_jso
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeAliasType
 
 from fastapi.encoders import jsonable_encoder
 from pydantic import Field, TypeAdapter, WithJsonSchema
-from typing_extensions import TypeAliasType
 
 from cluster_core.graph.model.events import EventType
 from kotoba_server.gateway.schemas.entities import Entity

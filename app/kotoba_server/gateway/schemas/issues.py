@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, TypeAliasType
 
 from pydantic import Field
-from typing_extensions import TypeAliasType
 
 from cluster_core.server.diagnostics import Code, Severity
 from kotoba_server.gateway.schemas.values import ResponseModel

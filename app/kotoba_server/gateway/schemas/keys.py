@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeAliasType
 
 from pydantic import Field
-from typing_extensions import TypeAliasType
 
 from cluster_core.catalog.access.api_keys import KEY_DATABASES_MAX, KEY_NAME_PATTERN
 from kotoba_server.gateway.schemas.problems import problems

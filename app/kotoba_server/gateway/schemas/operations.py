@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeAliasType
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, WithJsonSchema
-from typing_extensions import TypeAliasType
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.evaluation import keyed_operations

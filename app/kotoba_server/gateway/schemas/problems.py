@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeAliasType
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
-from typing_extensions import TypeAliasType
 
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, TypeAliasType
 
 from pydantic import Field
-from typing_extensions import TypeAliasType
 
 from cluster_core.common.reports import status
 from kotoba_server.gateway.schemas.derived import derived_from

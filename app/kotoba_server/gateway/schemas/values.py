@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import islice
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeAliasType, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, TypeAdapter, WithJsonSchema
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
-from typing_extensions import TypeAliasType
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduling.scheduler import give_way
@@ -112,7 +111,6 @@ class _NeverNull:
 
 
 Item = TypeVar("Item")
-Made = TypeVar("Made")
 
 Omissible = Annotated[Item | None, _NeverNull()]
 """A parameter or response field that may be omitted, but is never null."""
@@ -332,7 +330,7 @@ def add_number_formats(document: Any) -> None:
             add_number_formats(inner)
 
 
-async def convert_in_slices(
+async def convert_in_slices[Item, Made](
     items: Sequence[Item], convert: Callable[[int, Item], Made]
 ) -> tuple[Made, ...]:
     """Call ``convert`` with each index and item, yielding to the event loop regularly."""

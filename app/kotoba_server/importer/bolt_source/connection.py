@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from neo4j import READ_ACCESS, Driver, GraphDatabase, Session, Transaction
 from neo4j.exceptions import AuthError, ClientError, DatabaseError, DriverError, Neo4jError
@@ -23,7 +23,6 @@ from kotoba_server.importer.bolt_source.values import DECODERS
 __all__ = ["Connection", "Listing", "connected", "retried"]
 
 Listing = list[dict[str, Any]]
-T = TypeVar("T")
 
 _DEFAULT_USER: Final = "neo4j"
 _FETCH_ALL: Final = -1
@@ -39,7 +38,7 @@ _CONNECTION_LIFETIME_S: Final = 60.0
 _RETRY_PAUSES_S: Final = (0.0, 0.5, 2.0)
 
 
-def retried(read: Callable[[], T]) -> T:
+def retried[T](read: Callable[[], T]) -> T:
     """Call ``read`` again after a lost connection or a transient error. The driver reconnects."""
     for pause_s in _RETRY_PAUSES_S:
         try:
@@ -65,7 +64,7 @@ class Connection:
                 return retried(partial(self._rows, statement, database))
             except AuthError:
                 raise
-            except (ClientError, DatabaseError):
+            except ClientError, DatabaseError:
                 continue
         return None
 

@@ -222,7 +222,7 @@ def _administration(connection: Connection) -> Iterator[str]:
     for subject, statement, database, column in _ADMINISTRATION:
         try:
             rows = connection.listing(statement, database=database) or ()
-        except (DriverError, Neo4jError):
+        except DriverError, Neo4jError:
             yield f"{subject}, if any: the source failed to list them"
             continue
         built_in = _BUILT_IN_ROLES if subject == "roles" else set()

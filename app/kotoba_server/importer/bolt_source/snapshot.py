@@ -83,7 +83,7 @@ class Snapshot:
         """Return None unless the snapshot is complete, or was imported completely."""
         try:
             manifest = msgspec.json.decode(self._manifest.read_bytes(), type=Manifest)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return None
         has_rows = all(source.path.is_file() for source in self.sources)
         return manifest if has_rows or manifest.is_loaded else None

@@ -52,7 +52,7 @@ def _edge(rows: GraphRows, line: int, text: str) -> Row:
         if found[4]:
             literal = {"weight": float(found[4])}
         properties = orjson.loads(orjson.dumps({**literal}))
-    except (SyntaxError, ValueError, TypeError, MemoryError, RecursionError):
+    except SyntaxError, ValueError, TypeError, MemoryError, RecursionError:
         return BadRow(line, "a value is not a number, a string, a boolean or a list")
     return rows.edge(line, found[1], found[2], "", properties)
 

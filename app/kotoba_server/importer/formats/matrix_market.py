@@ -75,7 +75,7 @@ def _edge(builder: GraphRows, matrix: _Matrix, line: int, fields: list[str]) -> 
         row, column = map(int, fields[:2])
         weights = list(map(matrix.weight, fields[2:]))
         is_valid = len(weights) < 2 and all(map(math.isfinite, weights))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         is_valid = False
     if not is_valid:
         return BadRow(line, "not a row, a column and a finite number")

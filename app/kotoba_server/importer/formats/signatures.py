@@ -185,7 +185,7 @@ def is_apoc(head: bytes) -> bool:
     assert prefix is not None
     try:
         first = json.JSONDecoder().raw_decode(text, prefix.end())[0]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _APOC_NODE.match(text, prefix.end()) is not None
     match first:
         case {"type": "node", "id": str() | int(), **rest} if rest or isinstance(first["id"], str):
@@ -201,7 +201,7 @@ def is_browser(head: bytes) -> bool:
     for nested in islice(_NESTED_OBJECT.finditer(text), _NESTED_MAX) if text[:1] == "[" else ():
         try:
             keys = json.JSONDecoder().raw_decode(text, nested.end())[0].keys()
-        except (ValueError, RecursionError):  # It may be longer than the head.
+        except ValueError, RecursionError:  # It may be longer than the head.
             if _BROWSER_NODE.match(text, nested.end()):
                 return True
         else:

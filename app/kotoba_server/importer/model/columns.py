@@ -265,7 +265,7 @@ def _string(text: str) -> str:
 def _bytes(text: str) -> dict[str, Any]:
     try:
         raw = b64decode(text + "=" * (-len(text) % 4), validate=True)
-    except (Base64Error, ValueError):
+    except Base64Error, ValueError:
         raise BadValue(f"{text[:80]!r} is not base64") from None
     return {"/": {"bytes": b64encode(raw).decode().rstrip("=")}}
 

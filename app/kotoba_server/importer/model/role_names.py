@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 __all__ = [
     "END_NAMES",
@@ -32,7 +32,6 @@ __all__ = [
     "word_of",
 ]
 
-_T = TypeVar("_T")
 Pair = tuple[str, str]
 """The names of a start and an end."""
 
@@ -107,9 +106,9 @@ def is_id_like(name: str) -> bool:
     return _ID_LIKE.fullmatch(name) is not None
 
 
-def end_pairs(
-    columns: Mapping[str, _T], pairs: Iterable[Pair], start: _T | None, end: _T | None
-) -> Iterator[tuple[_T, _T]]:
+def end_pairs[T](
+    columns: Mapping[str, T], pairs: Iterable[Pair], start: T | None, end: T | None
+) -> Iterator[tuple[T, T]]:
     """Yield the candidates for the ends, best first. ``start`` and ``end`` are declared ones."""
     for first, second in pairs:
         found_start = columns.get(first) if start is None else start

@@ -101,7 +101,7 @@ def identity_of(input: Input, file_identity: bytes) -> bytes:
 
 def chunks_of(
     input: Input, rows_max: int, numbers: FileNumbers | None = None
-) -> Generator[tuple[list[Rows], int], None, None]:
+) -> Generator[tuple[list[Rows], int]]:
     """Yield each chunk, which may be empty, and the position that reading has reached."""
     if isinstance(input, Source):
         with closing(Reading(input)) as reading:

@@ -138,7 +138,7 @@ class Routine:
         summary = " ".join((inspect.getdoc(body) or "").partition("\n\n")[0].split())
         self.declaration: Final = Declaration(name, mode, takes, defaults, gives, summary, location)
 
-    def results(self, tx: Transaction, rows: list[list[Any]]) -> Generator[Datum, None, None]:
+    def results(self, tx: Transaction, rows: list[list[Any]]) -> Generator[Datum]:
         """Yield a function's value for each row of arguments, or a procedure's records."""
         for index, argument in enumerate(self._inputs):
             for row in rows if argument.has_native_times else ():

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import datetime
 from types import TracebackType
-from typing import Any, Final, Literal, Self, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Self, TypeAlias
 
 import httpx
 import msgspec
@@ -18,7 +18,6 @@ from kotoba_client.routing import Request
 
 __all__ = ["AsyncBase", "listed", "untimed"]
 
-T = TypeVar("T")
 
 Consistency: TypeAlias = Literal["strong", "read_your_writes", "eventual"]
 
@@ -129,7 +128,7 @@ class AsyncBase:
         """Send a request under its own retry policy and return the raw response."""
         return await self._connection.ask(request, self._timeout_s)
 
-    async def _answer(self, request: Request, kind: type[T]) -> T:
+    async def _answer[T](self, request: Request, kind: type[T]) -> T:
         return msgspec.json.decode((await self.ask(request)).content, type=kind)
 
 

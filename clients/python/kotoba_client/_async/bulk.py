@@ -38,7 +38,7 @@ def write_many(
     batch_size: int,
     at_once: int,
     timeout_s: float,
-) -> AsyncGenerator[Outcome, None]:
+) -> AsyncGenerator[Outcome]:
     async def write(batch: bytes) -> list[Outcome]:
         return await write_batch(connection, batch, timeout_s, new_key())
 

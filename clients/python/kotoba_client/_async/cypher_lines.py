@@ -15,7 +15,7 @@ __all__ = ["collected", "cypher_lines"]
 _DECODER: Final = msgspec.json.Decoder()
 
 
-async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any, None]:
+async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any]:
     """Yield the decoded lines of an unread response, and close it. Only rows are lists.
 
     Raises the error that the last line reports, and Unreachable if the summary is missing.

@@ -36,7 +36,7 @@ async def follow(
     parameters: Mapping[str, str],
     since: str | None,
     timeout_s: float,
-) -> AsyncGenerator[Event, None]:
+) -> AsyncGenerator[Event]:
     """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``.
 
     It delegates to no other generator, because an event loop that ends closes them all at once.

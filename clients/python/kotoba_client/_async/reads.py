@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from math import isfinite
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, TypeAlias
 from urllib.parse import quote
 
 from kotoba_client._async.base import AsyncBase, listed
@@ -31,7 +31,6 @@ from kotoba_client.routing import Request
 
 __all__ = ["AsyncReads"]
 
-T = TypeVar("T")
 
 Direction: TypeAlias = Literal["out", "in", "both"]
 OrderBy: TypeAlias = str | Sequence[str]
@@ -78,7 +77,7 @@ class AsyncReads(AsyncBase):
         """Return the edges of one node."""
         cid = ""
 
-        async def ask(query: Mapping[str, Any], row: type[T]) -> Page[T]:
+        async def ask[T](query: Mapping[str, Any], row: type[T]) -> Page[T]:
             nonlocal cid
             if not cid or "cursor" not in query:  # a key can change owner between pages
                 cid = await self._cid_of(node)
@@ -201,7 +200,7 @@ class AsyncReads(AsyncBase):
         since: str | None = None,
         labels: Labels = (),
         entities: bool = False,
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Subscribe to events from now on, or from ``since``, the timestamp of a Resolved event.
 
         Without ``types``, all event types are delivered. With ``entities``, each change includes
@@ -228,10 +227,10 @@ class AsyncReads(AsyncBase):
         """Resolve ``node`` to a CID, because a URL path cannot contain a unique key."""
         return node if isinstance(node, str) else (await self.get_node(node)).cid
 
-    async def _page(self, request: Request, row: type[T]) -> Page[T]:
+    async def _page[T](self, request: Request, row: type[T]) -> Page[T]:
         return read_page((await self.ask(request)).content, row)
 
-    async def _query(self, query: Mapping[str, Any], row: type[T]) -> Page[T]:
+    async def _query[T](self, query: Mapping[str, Any], row: type[T]) -> Page[T]:
         body = {"query": query, **self._reading}
         return await self._page(
             Request(method="POST", path="/v1/query", body=body, repeatable=True), row

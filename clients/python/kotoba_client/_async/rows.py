@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Mapping
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from kotoba_client.conversions import RowList
 from kotoba_client.errors import Truncated
@@ -12,7 +12,6 @@ from kotoba_client.pages import Page
 
 __all__ = ["AsyncFound", "AsyncRows", "AsyncTraversal"]
 
-T = TypeVar("T")
 
 PAGE_ROWS: Final = 1_000
 ROWS_MAX: Final = 10_000
@@ -20,10 +19,10 @@ ROWS_MAX: Final = 10_000
 
 
 class Ask(Protocol):
-    def __call__(self, query: Mapping[str, Any], row: type[T]) -> Awaitable[Page[T]]: ...
+    def __call__[T](self, query: Mapping[str, Any], row: type[T]) -> Awaitable[Page[T]]: ...
 
 
-class AsyncRows(Generic[T]):
+class AsyncRows[T]:
     """Lazy query result. No request is sent until you iterate over it or call a method.
 
     Iteration reads all pages from one snapshot. If a server limit cut the result short, it raises
@@ -93,7 +92,7 @@ class AsyncRows(Generic[T]):
         return (await self.all()).to_networkx(key, flat=flat)
 
 
-class AsyncFound(AsyncRows[T]):
+class AsyncFound[T](AsyncRows[T]):
     """Query result of the nodes or edges that satisfy a condition."""
 
     async def count(self) -> int:

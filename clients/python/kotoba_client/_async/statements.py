@@ -61,7 +61,7 @@ class AsyncStatements(AsyncBase):
         parameters: Mapping[str, Any] | None = None,
         *,
         idempotency_key: str | None = None,
-    ) -> AsyncGenerator[dict[str, Any], None]:
+    ) -> AsyncGenerator[dict[str, Any]]:
         """Like :meth:`cypher`, but yield each row as it arrives, so a read may have any size.
 
         The statement is sent when the first row is requested. A failure after that row is raised

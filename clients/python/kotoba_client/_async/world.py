@@ -13,20 +13,18 @@ from collections.abc import (
     Iterable,
 )
 from contextlib import suppress
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import httpcore
 import httpx
 
 __all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
 
-T = TypeVar("T")
-R = TypeVar("R")
 
 Event: TypeAlias = asyncio.Event
 Http: TypeAlias = httpx.AsyncClient
 Network: TypeAlias = httpcore.AnyIOBackend
-Source: TypeAlias = Iterable[T] | AsyncIterable[T]
+type Source[T] = Iterable[T] | AsyncIterable[T]
 
 sleep = asyncio.sleep
 
@@ -37,7 +35,7 @@ async def wait_for(event: Event, timeout_s: float) -> None:
             await event.wait()
 
 
-async def each(items: Source[T]) -> AsyncIterator[T]:
+async def each[T](items: Source[T]) -> AsyncIterator[T]:
     if isinstance(items, AsyncIterable):
         async for item in items:
             yield item
@@ -46,9 +44,9 @@ async def each(items: Source[T]) -> AsyncIterator[T]:
             yield item
 
 
-async def in_order(
+async def in_order[T, R](
     work: Callable[[T], Awaitable[Iterable[R]]], items: AsyncIterator[T], at_once: int
-) -> AsyncGenerator[R, None]:
+) -> AsyncGenerator[R]:
     """Apply ``work`` to ``items`` concurrently and yield the results of each in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.

@@ -181,7 +181,7 @@ class AsyncWrites(AsyncBase):
 
     def write_many(
         self, operations: Source[Operation], *, batch_size: int = 1_000, at_once: int = 4
-    ) -> AsyncGenerator[Outcome, None]:
+    ) -> AsyncGenerator[Outcome]:
         """Execute any number of independent operations in batches.
 
         Nothing is sent until you iterate over the result. It yields each operation's response or

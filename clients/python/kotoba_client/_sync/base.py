@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import datetime
 from types import TracebackType
-from typing import Any, Final, Literal, Self, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Self, TypeAlias
 
 import httpx
 import msgspec
@@ -20,7 +20,6 @@ from kotoba_client.routing import Request
 
 __all__ = ["Base", "listed", "untimed"]
 
-T = TypeVar("T")
 
 Consistency: TypeAlias = Literal["strong", "read_your_writes", "eventual"]
 
@@ -131,7 +130,7 @@ class Base:
         """Send a request under its own retry policy and return the raw response."""
         return self._connection.ask(request, self._timeout_s)
 
-    def _answer(self, request: Request, kind: type[T]) -> T:
+    def _answer[T](self, request: Request, kind: type[T]) -> T:
         return msgspec.json.decode((self.ask(request)).content, type=kind)
 
 

@@ -40,7 +40,7 @@ def write_many(
     batch_size: int,
     at_once: int,
     timeout_s: float,
-) -> Generator[Outcome, None]:
+) -> Generator[Outcome]:
     def write(batch: bytes) -> list[Outcome]:
         return write_batch(connection, batch, timeout_s, new_key())
 

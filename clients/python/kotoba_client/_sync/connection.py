@@ -158,7 +158,7 @@ class Connection:
                 f"{url}{STATUS.path}", headers=self.auth_header, timeout=patience
             )
             ours = msgspec.json.decode(answer.content)["cluster_id"] == self.cluster.id
-        except (httpx.TransportError, msgspec.DecodeError, KeyError, TypeError):
+        except httpx.TransportError, msgspec.DecodeError, KeyError, TypeError:
             ours = False
         if not ours:
             raise httpx.ConnectError(f"there is no server of this cluster at {url}")
@@ -239,7 +239,7 @@ def _context(tls: Tls) -> ssl.SSLContext:
     if isinstance(tls, ssl.SSLContext):
         return tls
     context = ssl.create_default_context(cafile=tls)
-    if tls is not None:  # From Python 3.13, the flag refuses a private root without key usage.
+    if tls is not None:  # The flag refuses a private root without key usage.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 

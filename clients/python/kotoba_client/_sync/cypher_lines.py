@@ -17,7 +17,7 @@ __all__ = ["collected", "cypher_lines"]
 _DECODER: Final = msgspec.json.Decoder()
 
 
-def cypher_lines(response: httpx.Response) -> Generator[Any, None]:
+def cypher_lines(response: httpx.Response) -> Generator[Any]:
     """Yield the decoded lines of an unread response, and close it. Only rows are lists.
 
     Raises the error that the last line reports, and Unreachable if the summary is missing.

@@ -38,7 +38,7 @@ def follow(
     parameters: Mapping[str, str],
     since: str | None,
     timeout_s: float,
-) -> Generator[Event, None]:
+) -> Generator[Event]:
     """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``.
 
     It delegates to no other generator, because an event loop that ends closes them all at once.

@@ -97,7 +97,7 @@ class _Backend(httpcore.NetworkBackend):
         timeouts = dict.fromkeys(("connect", "write", "read"), FROZEN_S - 2 * QUIET_S)
         try:
             response = self.probes.request("GET", url, extensions={"timeout": timeouts})
-        except (httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError):
+        except httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError:
             return False
         if response.status >= httpx.codes.INTERNAL_SERVER_ERROR:  # from a proxy
             return False

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from math import isfinite
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, TypeAlias
 from urllib.parse import quote
 
 from kotoba_client._sync.base import Base, listed
@@ -33,7 +33,6 @@ from kotoba_client.routing import Request
 
 __all__ = ["Reads"]
 
-T = TypeVar("T")
 
 Direction: TypeAlias = Literal["out", "in", "both"]
 OrderBy: TypeAlias = str | Sequence[str]
@@ -80,7 +79,7 @@ class Reads(Base):
         """Return the edges of one node."""
         cid = ""
 
-        def ask(query: Mapping[str, Any], row: type[T]) -> Page[T]:
+        def ask[T](query: Mapping[str, Any], row: type[T]) -> Page[T]:
             nonlocal cid
             if not cid or "cursor" not in query:  # a key can change owner between pages
                 cid = self._cid_of(node)
@@ -203,7 +202,7 @@ class Reads(Base):
         since: str | None = None,
         labels: Labels = (),
         entities: bool = False,
-    ) -> Generator[Event, None]:
+    ) -> Generator[Event]:
         """Subscribe to events from now on, or from ``since``, the timestamp of a Resolved event.
 
         Without ``types``, all event types are delivered. With ``entities``, each change includes
@@ -230,10 +229,10 @@ class Reads(Base):
         """Resolve ``node`` to a CID, because a URL path cannot contain a unique key."""
         return node if isinstance(node, str) else (self.get_node(node)).cid
 
-    def _page(self, request: Request, row: type[T]) -> Page[T]:
+    def _page[T](self, request: Request, row: type[T]) -> Page[T]:
         return read_page((self.ask(request)).content, row)
 
-    def _query(self, query: Mapping[str, Any], row: type[T]) -> Page[T]:
+    def _query[T](self, query: Mapping[str, Any], row: type[T]) -> Page[T]:
         body = {"query": query, **self._reading}
         return self._page(Request(method="POST", path="/v1/query", body=body, repeatable=True), row)
 

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from kotoba_client.conversions import RowList
 from kotoba_client.errors import Truncated
@@ -14,7 +14,6 @@ from kotoba_client.pages import Page
 
 __all__ = ["Found", "Rows", "Traversal"]
 
-T = TypeVar("T")
 
 PAGE_ROWS: Final = 1_000
 ROWS_MAX: Final = 10_000
@@ -22,10 +21,10 @@ ROWS_MAX: Final = 10_000
 
 
 class Ask(Protocol):
-    def __call__(self, query: Mapping[str, Any], row: type[T]) -> Page[T]: ...
+    def __call__[T](self, query: Mapping[str, Any], row: type[T]) -> Page[T]: ...
 
 
-class Rows(Generic[T]):
+class Rows[T]:
     """Lazy query result. No request is sent until you iterate over it or call a method.
 
     Iteration reads all pages from one snapshot. If a server limit cut the result short, it raises
@@ -94,7 +93,7 @@ class Rows(Generic[T]):
         return (self.all()).to_networkx(key, flat=flat)
 
 
-class Found(Rows[T]):
+class Found[T](Rows[T]):
     """Query result of the nodes or edges that satisfy a condition."""
 
     def count(self) -> int:

@@ -63,7 +63,7 @@ class Statements(Base):
         parameters: Mapping[str, Any] | None = None,
         *,
         idempotency_key: str | None = None,
-    ) -> Generator[dict[str, Any], None]:
+    ) -> Generator[dict[str, Any]]:
         """Like :meth:`cypher`, but yield each row as it arrives, so a read may have any size.
 
         The statement is sent when the first row is requested. A failure after that row is raised

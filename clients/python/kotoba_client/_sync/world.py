@@ -7,20 +7,18 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import httpcore
 import httpx
 
 __all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
 
-T = TypeVar("T")
-R = TypeVar("R")
 
 Event: TypeAlias = threading.Event
 Http: TypeAlias = httpx.Client
 Network: TypeAlias = httpcore.SyncBackend
-Source: TypeAlias = Iterable[T]
+type Source[T] = Iterable[T]
 
 sleep = time.sleep
 
@@ -29,13 +27,13 @@ def wait_for(event: Event, timeout_s: float) -> None:
     event.wait(timeout_s)
 
 
-def each(items: Source[T]) -> Iterator[T]:
+def each[T](items: Source[T]) -> Iterator[T]:
     return iter(items)
 
 
-def in_order(
+def in_order[T, R](
     work: Callable[[T], Iterable[R]], items: Iterator[T], at_once: int
-) -> Generator[R, None, None]:
+) -> Generator[R]:
     """Apply ``work`` to ``items`` concurrently and yield the results of each in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.

@@ -181,7 +181,7 @@ class Writes(Base):
 
     def write_many(
         self, operations: Source[Operation], *, batch_size: int = 1_000, at_once: int = 4
-    ) -> Generator[Outcome, None]:
+    ) -> Generator[Outcome]:
         """Execute any number of independent operations in batches.
 
         Nothing is sent until you iterate over the result. It yields each operation's response or

@@ -90,7 +90,7 @@ class VersionFeed:
         partitions: list[Partition],
         point: ReadPoint,
         cursor: ChangeCursor,
-    ) -> AsyncGenerator[tuple[list[Change], float], None]:
+    ) -> AsyncGenerator[tuple[list[Change], float]]:
         """Yield the entries at ``point``, with the share read so far. Raises a KotobaError."""
         pages = self._source.snapshot(partitions, point, cursor, scope=_scope_of(index))
         async with aclosing(pages):
@@ -108,7 +108,7 @@ class VersionFeed:
         point: ReadPoint,
         since: Timestamp,
         states: dict[Partition, PartitionState],
-    ) -> AsyncGenerator[list[Change], None]:
+    ) -> AsyncGenerator[list[Change]]:
         """Yield the changes above ``since``, up to ``point``.
 
         Finished partitions are entered in ``states``. Raises a KotobaError.

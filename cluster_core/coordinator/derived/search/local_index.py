@@ -466,7 +466,7 @@ class LocalIndex:
                 await self._apply(content, changes.pop(0))
                 if changes:
                     await give_way()
-        except (HistoryCollected, TooLarge):  # a build has no ended rows, so it may fit
+        except HistoryCollected, TooLarge:  # a build has no ended rows, so it may fit
             raise _Stale from None
         content.rows.settle(point.timestamp)
         content.cursor.states = states
@@ -589,7 +589,7 @@ class LocalIndex:
         try:
             self._require_room(content)
             await self._advance(content, point)
-        except (_Stale, TooLarge):  # the graph may have shrunk since the copy was saved
+        except _Stale, TooLarge:  # the graph may have shrunk since the copy was saved
             return None
         finally:
             self._unfinished.remove(content)

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -29,14 +29,13 @@ from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError
-from cluster_core.replication.messaging.methods import Method, RequestT
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["ClusterActivity"]
 
 log = logging.getLogger("kotoba.transactions")
 
-T = TypeVar("T")
 
 RESPONSE_S_MAX: Final = 2.0
 DESCRIBED_PER_TURN: Final = 100
@@ -113,7 +112,7 @@ class ClusterActivity:
         """Return the other members, whether or not they are up."""
         return sorted(set(self._members()) - {self.local.node_id})
 
-    async def ask_peers(
+    async def ask_peers[RequestT, T](
         self, method: Method[RequestT, T], request: RequestT, timeout_s: float = RESPONSE_S_MAX
     ) -> tuple[list[T], list[NodeId]]:
         """Return the responses of the other members, and the members that gave none."""

@@ -91,7 +91,7 @@ class Notifier:
                 await self._search(reader, names)
         except TooLarge:
             self._known.update(names)
-        except (KotobaError, ReadAgain, TimeoutError):
+        except KotobaError, ReadAgain, TimeoutError:
             self._cost = WINDOW_COST_MAX  # do not delay further statements during an outage
             return []
         finally:

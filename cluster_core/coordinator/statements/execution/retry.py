@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from math import inf
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -78,8 +78,6 @@ __all__ = [
     "writable",
 ]
 
-T = TypeVar("T")
-U = TypeVar("U")
 
 PAUSE_S: Final = 0.002
 PAUSE_S_MAX: Final = 0.05
@@ -238,7 +236,7 @@ class RetryLoop:
         self._is_in_doubt = False
         """True if a commit under an Idempotency-Key got no response and may still take effect."""
 
-    async def until_done(
+    async def until_done[T, U](
         self,
         make_store: Callable[[], SnapshotStore],
         work: Callable[[SnapshotStore], Awaitable[T]],
@@ -277,7 +275,7 @@ class RetryLoop:
         """
         return unknown() if self._is_in_doubt else error
 
-    async def _try(
+    async def _try[T](
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, TransactionItem | None] | None:
         store.snapshot_reader.begin(self.deadline)
@@ -308,7 +306,7 @@ class RetryLoop:
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
-        except (Terminated, WaitFailed):
+        except Terminated, WaitFailed:
             raise
         except KotobaError:
             if await store.snapshot_reader.stands():

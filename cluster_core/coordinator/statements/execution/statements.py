@@ -296,7 +296,7 @@ class Statements:
         is_batched = statement.program.may_batch
         try:
             return await self._write(statement, keyed, attempts)
-        except (RefusedBefore, IdempotencyKeyReused):
+        except RefusedBefore, IdempotencyKeyReused:
             raise
         except RequestError as error:
             if isinstance(error, TerminatedByShutdown) and not is_batched:

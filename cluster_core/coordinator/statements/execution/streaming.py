@@ -59,7 +59,7 @@ async def run_streaming(
 
 async def parts_of(
     context: StatementContext, statement: Statement, store: SnapshotStore
-) -> AsyncGenerator[tuple[CypherResult, bool], None]:
+) -> AsyncGenerator[tuple[CypherResult, bool]]:
     """Run a statement without a client. Yield each part of its result, and True with the last."""
     begin_s = context.reads.steady_s()
     table = await execute(context, statement, store, stream=True)
@@ -86,7 +86,7 @@ class SuspendedStatement:
         admission: Admission,
         statement: Statement,
         store: SnapshotStore,
-        tables: AsyncGenerator[Table, None],
+        tables: AsyncGenerator[Table],
         first: CypherResult,
     ) -> None:
         self.on_end: Callable[[SuspendedStatement, bool], None] | None = None

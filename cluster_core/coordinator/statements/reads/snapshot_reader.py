@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from functools import cached_property, partial
 from itertools import compress, filterfalse, repeat
 from operator import not_
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.columns.reads.read_log import ReadLog
@@ -67,7 +67,6 @@ from cluster_core.scan.tasks import Stored, Task
 
 __all__ = ["KINDS", "SnapshotReader", "Take"]
 
-R = TypeVar("R")
 
 Take = Callable[[float], Awaitable[tuple[Snapshot, ServedConsistency]]]
 """Takes a snapshot before a deadline."""
@@ -105,7 +104,7 @@ class _StatementGather(ScatterGather):
     def extend(self, deadline: float) -> None:
         self._deadline = deadline
 
-    async def ask(
+    async def ask[R](
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
     ) -> R:
         while True:
@@ -123,7 +122,7 @@ class _RestrictedGather(_StatementGather):
     a guess in an index, and learn from its failure that the guess is right.
     """
 
-    async def ask(
+    async def ask[R](
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
     ) -> R:
         result = await super().ask(node, task, kind, bytes_left, scanned_max)
@@ -139,7 +138,7 @@ class _SpeculativeGather(_StatementGather):
 
     counts_dead = True
 
-    async def ask(
+    async def ask[R](
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
     ) -> R:
         asking = super().ask(node, task, kind, bytes_left, scanned_max)
@@ -148,7 +147,7 @@ class _SpeculativeGather(_StatementGather):
                 return await asking
             async with asyncio.timeout(cast("Reads", self.host).elsewhere_s):
                 return await asking
-        except (TimeoutError, OutcomeUnknown, NoLeader, HistoryCollected):
+        except TimeoutError, OutcomeUnknown, NoLeader, HistoryCollected:
             raise ReadAgain(self.point.timestamp) from None
 
 
@@ -650,7 +649,7 @@ class SnapshotReader:
     unfiltered_adjacent = adjacent
 
 
-async def _examining(read: Awaitable[R], gather: _StatementGather, tally: ScanTally) -> R:
+async def _examining[R](read: Awaitable[R], gather: _StatementGather, tally: ScanTally) -> R:
     """Await a step of a scan, and count the entries that it examines, even if it fails."""
     before = gather.scanned_earlier + gather.scanned
     try:

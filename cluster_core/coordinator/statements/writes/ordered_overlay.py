@@ -21,7 +21,7 @@ from contextlib import aclosing
 from functools import partial
 from itertools import chain, count, groupby, repeat
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId
@@ -39,7 +39,6 @@ from cluster_core.scan.plan import AllOf, Comparison, Direction, OrderBy
 
 __all__ = ["OrderedOverlay"]
 
-T = TypeVar("T")
 
 SORTED_MAX: Final = 2_000
 """A read of more elements keeps the order of the store."""
@@ -76,7 +75,7 @@ class OrderedOverlay(WriteOverlay):
 
     async def scan(
         self, search: Search, first: int, order: OrderBy | None
-    ) -> AsyncGenerator[Sequence[Element], None]:
+    ) -> AsyncGenerator[Sequence[Element]]:
         held: list[Element] = []
         weight = 0
         async with aclosing(super().scan(search, SORTED_MAX, order)) as pages:
@@ -137,7 +136,7 @@ class OrderedOverlay(WriteOverlay):
         types: tuple[str, ...] | None,
         typed: bool,
         first: int,
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         nodes, held, size = list(nodes), list[Links](), 0
         async with aclosing(super().expand(nodes, direction, types, typed, first)) as chunks:
             async for links in chunks:
@@ -173,7 +172,7 @@ class OrderedOverlay(WriteOverlay):
             )
         return result
 
-    async def _sorted(
+    async def _sorted[T](
         self,
         groups: list[list[T]],
         address_of: Callable[[T], _Address],

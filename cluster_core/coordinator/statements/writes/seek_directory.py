@@ -76,7 +76,7 @@ class SeekDirectories:
 
     async def candidates(
         self, search: Search, names: tuple[str, ...], keys: list[Hashable]
-    ) -> AsyncGenerator[list[Vertex], None]:
+    ) -> AsyncGenerator[list[Vertex]]:
         """Yield a superset of the matches of ``search``, which lists the values of ``keys``."""
         reader, directory = self._reader, _Directory()
         # Under a read policy, hidden entries cost no scan budget, so their number is unknown.

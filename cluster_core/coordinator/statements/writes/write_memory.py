@@ -61,7 +61,7 @@ class MemoryAccount:
             return
         try:
             self._admit()
-        except (TooLarge, Overloaded):
+        except TooLarge, Overloaded:
             if not self._expendable:
                 raise
             expend, expendable_bytes = self._expendable.popitem()

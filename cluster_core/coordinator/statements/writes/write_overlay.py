@@ -153,7 +153,7 @@ class WriteOverlay:
 
     async def scan(
         self, search: Search, first: int, order: OrderBy | None
-    ) -> AsyncGenerator[Sequence[Element], None]:
+    ) -> AsyncGenerator[Sequence[Element]]:
         if not self._is_possible(search):
             return
         superseded, count = self._changes.superseded, len(self._changes.superseded)
@@ -178,7 +178,7 @@ class WriteOverlay:
 
     async def _cached_pages(
         self, search: Search, first: int, order: OrderBy | None
-    ) -> AsyncGenerator[list[Element], None]:
+    ) -> AsyncGenerator[list[Element]]:
         key = search.of, search.labels, encode_where(search.where), order
         if key in self._scanned and not self._changes.deleted_hubs:
             yield self._scanned[key]
@@ -195,7 +195,7 @@ class WriteOverlay:
 
     async def _pages(
         self, search: Search, first: int, order: OrderBy | None
-    ) -> AsyncGenerator[list[Element], None]:
+    ) -> AsyncGenerator[list[Element]]:
         """Yield pages of the snapshot alone."""
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
@@ -259,7 +259,7 @@ class WriteOverlay:
                     best = [one for some in found for one in some]
         return best
 
-    async def _replaced(self, of: Of) -> AsyncGenerator[list[Entity], None]:
+    async def _replaced(self, of: Of) -> AsyncGenerator[list[Entity]]:
         """Yield the snapshot's records of the changed elements."""
         changed = map(self._changes.touched.__getitem__, list(self._changes.superseded))
         async for some in in_slices(changed, PAUSE_AFTER):
@@ -427,7 +427,7 @@ class WriteOverlay:
         names: tuple[str, ...],
         by_key: _Wanted,
         indexes: list[IndexDefinition],
-    ) -> AsyncGenerator[list[Vertex], None]:
+    ) -> AsyncGenerator[list[Vertex]]:
         wanted = list(by_key.values())
         if (unique := _unique_among(indexes, names)) is not None:
             if names != unique.unique:
@@ -472,7 +472,7 @@ class WriteOverlay:
         types: tuple[str, ...] | None,
         typed: bool,
         first: int,
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         stored = list(nodes)
         own = self._changes.new_links(stored, direction, types)
         if self._changes.touched:

@@ -41,7 +41,8 @@ async def stored_subgraph(call: Invocation, selection: Selection) -> Subgraph:
 
     def distinct() -> Array:
         words = np.sort(np.concatenate(parts))
-        return words[firsts(words)]
+        unique: Array = words[firsts(words)]
+        return unique
 
     subgraph.node_words = await compute(sum(map(len, parts)), distinct)
     codes: dict[str, int] = {}

@@ -8,7 +8,7 @@ the server, and the searches enter the read set.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Any, Final, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
 
@@ -34,7 +34,6 @@ __all__ = [
     "searches",
 ]
 
-L = TypeVar("L", bound=tuple[Any, ...])
 
 NODE_BYTES: Final = 48
 """The memory that reading a node takes."""
@@ -78,7 +77,7 @@ class Subgraph:
         """The memory without the layouts."""
         return _bytes_of([self.node_words, self.numbers, *self.columns.values()])
 
-    def layout(self, key: Hashable, build: Steps[L]) -> Steps[L]:
+    def layout[L: tuple[Any, ...]](self, key: Hashable, build: Steps[L]) -> Steps[L]:
         """Return the layout under ``key``. If there is none, build it, and keep it if it fits.
 
         This needs no lock, because all algorithms run in one thread.

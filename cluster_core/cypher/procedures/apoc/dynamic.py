@@ -84,7 +84,7 @@ def prefixed(clauses: str, text: str) -> str:
 
 async def results(
     call: Invocation, text: str, parameters: Datum, order: DynamicOrder = DEFAULT_ORDER
-) -> AsyncGenerator[Table, None]:
+) -> AsyncGenerator[Table]:
     """Run a statement, and yield its result in one or more parts. The caller must close this."""
     with inside("in the inner statement"):
         program = await call.prepare(text, order)
@@ -104,8 +104,9 @@ async def results(
 
 def _with_variables(call: Invocation, text: str | None, parameters: Datum) -> str:
     """Make the parameters variables too. A prefix such as ``CYPHER 5`` stays in front."""
-    text, begin = present(text, "statement"), 0
+    present(text, "statement")
     assert text is not None
+    begin = 0
     if parameters and text.lstrip()[:6].upper() == "CYPHER":
         names = (token for token in _tokens(call, text)[1:] if token.is_name)
         begin = next((name.start for name in names if not _is_option(text, name)), 0)

@@ -40,10 +40,10 @@ from cluster_core.files.locations import name_of
 
 __all__ = ["TABLE"]
 
-_Texts = AsyncGenerator[str | None, None]
+_Texts = AsyncGenerator[str | None]
 """The text of an export, piece by piece. None separates the sections of a Cypher script."""
 _Kind = type[CsvFormat | JsonFormat | CypherFormat | GraphMlFormat]
-_Elements = AsyncGenerator[Sequence[Element], None]
+_Elements = AsyncGenerator[Sequence[Element]]
 _WRITTEN_AT_A_TIME: Final = 256 << 10
 _KEY_BYTES: Final = 100
 _PAGE: Final = 500
@@ -98,7 +98,7 @@ class _Export:
             return self._table(self._format, parts)
         return self._listed("statement", partial(self._elements_of, parts))
 
-    async def _table(self, table: TableFormat, parts: AsyncGenerator[Table, None]) -> _Texts:
+    async def _table(self, table: TableFormat, parts: AsyncGenerator[Table]) -> _Texts:
         async with aclosing(parts):
             async for part in parts:
                 if not self._source:
@@ -109,7 +109,7 @@ class _Export:
                     yield await self._counted(table.row(row))
         yield self._format.end()
 
-    async def _elements_of(self, parts: AsyncGenerator[Table, None]) -> list[Element]:
+    async def _elements_of(self, parts: AsyncGenerator[Table]) -> list[Element]:
         call, found = self._call, dict[Element, None]()
         with_ends = flag_option(self._config, "nodesOfRelationships", False)
         async with aclosing(parts):
@@ -243,7 +243,7 @@ class _Export:
         return list(map(values.get, self._outputs))
 
 
-async def _joined(texts: _Texts, *, is_section: bool) -> AsyncGenerator[str, None]:
+async def _joined(texts: _Texts, *, is_section: bool) -> AsyncGenerator[str]:
     """Yield the rest of the text, or its next section, in long chunks."""
     parts: list[str] = []
     size = 0

@@ -7,7 +7,7 @@ key gets a temporary label and id, which the clean-up removes.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import FunctionContext
@@ -46,10 +46,8 @@ _UNWINDS: Final = {
     "NONE": "",
 }
 
-T = TypeVar("T")
 
-
-def _choice(config: Datum, name: str, choices: Mapping[str, T]) -> T:
+def _choice[T](config: Datum, name: str, choices: Mapping[str, T]) -> T:
     """Return the choice that an option names in any case. The default is the first."""
     given = option(config, name, Kind.STRING, next(iter(choices))).lower()
     for key, choice in choices.items():

@@ -83,7 +83,7 @@ async def _parsed(parser: SlicedParser, piece: Piece) -> Datum:
         raise Unreadable(f"in or after line {piece.line}: {cause}") from None
 
 
-async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[Datum], None]:
+async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[Datum]]:
     """Yield lists of values. An array that starts with an object stands for its items."""
     steps = _steps_of(path)
     splitter, parser = JsonSplitter(cuts_arrays=not steps), SlicedParser(call)

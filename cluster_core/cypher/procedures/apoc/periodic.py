@@ -155,7 +155,7 @@ class _Iteration:
         while self._window:
             await self._end_oldest(action)
 
-    async def _batches(self, first: Table) -> AsyncGenerator[_Batch, None]:
+    async def _batches(self, first: Table) -> AsyncGenerator[_Batch]:
         table: Table | None = first
         rows: list[dict[str, Datum]] = []
         positions: list[Datum] = []

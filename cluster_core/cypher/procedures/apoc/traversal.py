@@ -82,7 +82,7 @@ def _relationship_key(branch: Branch) -> Hashable:
 
 async def hops_from(
     call: Invocation, nodes: Collection[EntityId], sides: Sides
-) -> AsyncGenerator[list[Adjacent], None]:
+) -> AsyncGenerator[list[Adjacent]]:
     """Yield pages of the relationships that a filter allows. A loop occurs once."""
     outward = sides.get("out", ())
 
@@ -112,7 +112,7 @@ class Traverser:
         self._expanded_max = 1
         self._recent: dict[Hashable, dict[EntityId, list[Adjacent]]] = {}
 
-    async def branches(self, starts: list[EntityId]) -> AsyncGenerator[list[Branch], None]:
+    async def branches(self, starts: list[EntityId]) -> AsyncGenerator[list[Branch]]:
         """Yield pages of the paths that the filters return."""
         frames = [_Frame(0, map(Branch.start, starts), 0)]
         while frames or self._waiting:

@@ -72,7 +72,10 @@ def _has_key(wanted: dict[str, Datum], event: Event) -> bool:
 
 
 def _changes_all(names: list[str], event: Event) -> bool:
-    before, after = (state["properties"] if state else {} for state in event["state"].values())
+    states: list[dict[str, Any]] = [
+        it["properties"] if it else {} for it in event["state"].values()
+    ]
+    before, after = states
     return all(
         equivalence_key(before.get(name)) != equivalence_key(after.get(name)) for name in names
     )

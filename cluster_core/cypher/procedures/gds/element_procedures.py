@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import repeat
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.errors import argument_error, type_error
@@ -30,7 +30,6 @@ from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
 
-T = TypeVar("T")
 
 _I, _S, _L, _M = Kind.INTEGER, Kind.STRING, Kind.LIST, Kind.MAP
 _PAGE: Final = 1_000
@@ -234,7 +233,7 @@ async def _drop_relationships(call: Invocation, name: Datum, type_name: Datum) -
         return cast("dict[str, Datum]", earlier)
     require_known([type_name], types, "relationship type")
 
-    def others(all_types: Mapping[str, T]) -> dict[str, T]:
+    def others[T](all_types: Mapping[str, T]) -> dict[str, T]:
         return {key: edges for key, edges in all_types.items() if key != type_name}
 
     degrees = await catalog.degrees_with(opened.graph, others(types))

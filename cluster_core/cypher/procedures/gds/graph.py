@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import numpy as np
 from numpy.typing import DTypeLike
@@ -48,8 +48,6 @@ __all__ = [
     "values_of",
 ]
 
-A = TypeVar("A")
-B = TypeVar("B")
 
 ALL: Final = "__ALL__"
 """The label or type of elements that were projected without one."""
@@ -58,14 +56,14 @@ _NAMES_SHOWN: Final = 20
 
 
 @dataclass(frozen=True)
-class Label(Generic[A]):
+class Label[A]:
     members: A
     """A mask of the nodes."""
     properties: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
-class Relationships(Generic[A]):
+class Relationships[A]:
     """The relationships of one type. Their properties are floats."""
 
     sources: A
@@ -75,7 +73,7 @@ class Relationships(Generic[A]):
 
 
 @dataclass(frozen=True)
-class Graph(Generic[A]):
+class Graph[A]:
     """``A`` is an array, or in the catalog a reference to one."""
 
     ids: A
@@ -90,7 +88,7 @@ class Graph(Generic[A]):
     created_ms: int = 0
     modified_ms: int = 0
 
-    def converted(self, convert: Callable[[A], B]) -> Graph[B]:
+    def converted[B](self, convert: Callable[[A], B]) -> Graph[B]:
         """Return the same graph with ``convert`` applied to each array."""
 
         def convert_all(arrays: Mapping[str, A]) -> dict[str, B]:
@@ -218,7 +216,8 @@ def node_indexes(graph: Graph[Array], labels: Sequence[str] | None) -> Array:
     mask = np.full(len(graph.ids), labels is None)
     for name in labels or ():
         mask |= graph.labels[name].members
-    return mask.nonzero()[0]
+    nodes: Array = mask.nonzero()[0]
+    return nodes
 
 
 # Subgraphs.

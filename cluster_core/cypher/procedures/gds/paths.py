@@ -38,7 +38,7 @@ _ID_BYTES: Final = 48
 
 async def _routes(
     call: Invocation, tree: PathTree, *, is_whole: bool
-) -> AsyncGenerator[list[list[int]], None]:
+) -> AsyncGenerator[list[list[int]]]:
     """Yield pages of paths as lists of nodes. Unless ``is_whole``, a path has only its ends."""
     page, hops = list[list[int]](), 0
     for number, target in enumerate(map(int, tree.reached), 1):

@@ -29,7 +29,7 @@ _Record = dict[str, Datum]
 
 async def _pages(
     call: Invocation, query: str, parameters: Datum, *id_columns: str
-) -> AsyncGenerator[list[_Record], None]:
+) -> AsyncGenerator[list[_Record]]:
     async with aclosing(results(call, query, parameters)) as parts:
         async for part in parts:
             if missing := [name for name in id_columns if name not in part.columns]:

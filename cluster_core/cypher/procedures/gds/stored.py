@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.tables.table import as_ids
@@ -37,7 +37,6 @@ __all__ = [
     "write_relationships",
 ]
 
-T = TypeVar("T")
 
 WRITES: Final = {"writes": True, "may_batch": True}
 """The options of a procedure that writes through :func:`in_batch`."""
@@ -87,7 +86,9 @@ async def nodes_at(call: Invocation, graph: Graph[Array], indexes: Array) -> lis
     return nodes
 
 
-async def in_batch(call: Invocation, write: Callable[[Invocation], Awaitable[T]], rows: int) -> T:
+async def in_batch[T](
+    call: Invocation, write: Callable[[Invocation], Awaitable[T]], rows: int
+) -> T:
     """Run ``write`` in a transaction of its own, as GDS does, if the statement allows that."""
     if not call.store.runs_batches:
         return await write(call)

@@ -63,7 +63,7 @@ class Overlay(BlockingStage):
         for rows in batched(output):
             yield rows
 
-    def _flow(self, pipeline: Pipeline) -> AsyncGenerator[Rows, None]:
+    def _flow(self, pipeline: Pipeline) -> AsyncGenerator[Rows]:
         argument = Operator("Argument", "", _Argument, partial(_Argument, self.rows), 0.0)
         return flow([argument, *pipeline], self.run, [self.seed.copy()])
 
@@ -82,7 +82,7 @@ class Overlay(BlockingStage):
                 async for rows in batches:
                     await output.count(rows)
                     output.rows += rows
-        except (CacheFailed, TooLarge):
+        except CacheFailed, TooLarge:
             budget.count_fallback()
             return None
         finally:

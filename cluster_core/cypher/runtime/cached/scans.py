@@ -91,8 +91,8 @@ def _equal_to(
         yield from view.lookup(table, [it.numbers for it in parts], keys, keys, sizes)
     if str in kinds:
         key_of = index.key_of
-        keys = np.array([key_of(it) if type(it) is str else -1 for it in values])
-        yield from view.lookup(table, [it.strings for it in parts], keys, keys, sizes)
+        codes = np.array([key_of(it) if type(it) is str else -1 for it in values])
+        yield from view.lookup(table, [it.strings for it in parts], codes, codes, sizes)
 
 
 def _runs_of_one_type(keys: Sequence[Datum]) -> list[slice]:
@@ -279,7 +279,7 @@ class CachedScan(BatchStage):
         search: Search,
         comparisons: list[Comparison],
         lookup: Lookup | None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         for numbers in await self._candidates(search, comparisons, lookup):
             for output in self.product(rows, numbers):
                 yield output
@@ -354,7 +354,7 @@ class OrderedCachedScan(CachedScan):
         search: Search,
         comparisons: list[Comparison],
         lookup: Lookup | None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         view, name = self.run.graph, self.wanted.property
         if (index := await self.index(name)) is None:
             for numbers in view.scan(view.vertices, search.labels, self.sizes):
@@ -405,7 +405,7 @@ class CachedOrder(CompositeAccess):
     cached: Open
     stored: Open
 
-    async def candidates(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def candidates(self, batch: Batch) -> AsyncGenerator[Batch]:
         access = self.cached if await self._prefers_cache() else self.stored
         async with aclosing(self.through(access, batch)) as outputs:
             async for output in outputs:

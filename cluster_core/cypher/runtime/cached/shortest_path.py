@@ -67,7 +67,7 @@ class _ShortestStage(VarLengthStage):
         rows.set(self.way.slot, Lists.of(items, is_edge.sum(axis=1)) if self.is_list else items)
         return rows
 
-    async def _by_objects(self, rows: Batch) -> AsyncGenerator[Batch, None]:
+    async def _by_objects(self, rows: Batch) -> AsyncGenerator[Batch]:
         stage = self._object_stage = self._object_stage or self.on_objects(
             run=self.run, seed=self.seed
         )
@@ -90,7 +90,7 @@ class CachedShortest(_ShortestStage):
     """The slots that the per-relationship predicates read, or None if one of them is random."""
     _uses: Counter[tuple[int, int]] = field(default_factory=Counter, init=False)
 
-    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch]:
         rows, _, forward = await self.prepared(batch)
         if not len(rows):
             return
@@ -107,9 +107,7 @@ class CachedShortest(_ShortestStage):
         self._uses.update(ends)
         return any(self._uses[end] > _SHORT_BATCHES_MAX for end in ends)
 
-    async def _by_arrays(
-        self, rows: ColumnBatch, forward: Traversal
-    ) -> AsyncGenerator[Batch, None]:
+    async def _by_arrays(self, rows: ColumnBatch, forward: Traversal) -> AsyncGenerator[Batch]:
         way, backward = self.way, forward
         if way.direction != "both":
             backward = await Traversal.of(self.run.graph, OPPOSITE[way.direction], way.types)
@@ -162,7 +160,7 @@ class CachedShortest(_ShortestStage):
         own: BreadthFirstSearch,
         crossings: Array,
         reverse: bool,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         is_short, size = crossings[1] < self.way.least, self._paths_per_batch(crossings[1])
         long = crossings[:, ~is_short]
         for begin in range(0, long.shape[1], size):
@@ -187,7 +185,7 @@ class CachedShortestFrom(_ShortestStage):
 
     condition: Evaluator | None
 
-    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch]:
         way = self.way
         rows, _, traversal = await self.prepared(batch)
         has_cycles, is_directed = self.cycles and way.least > 0, way.direction != "both"
@@ -218,7 +216,7 @@ class CachedShortestFrom(_ShortestStage):
 
     async def _matches(
         self, group: ColumnBatch, search: BreadthFirstSearch, part: Reached
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         rows = group.take(part.trees)
         rows.set(self.way.far, Nodes(part.vertices, self.run.graph))
         passing, size = await self._passing(rows), self._paths_per_batch(part.depths)

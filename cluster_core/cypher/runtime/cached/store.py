@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable
 from operator import attrgetter
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, Final, cast
 
 import numpy as np
 
@@ -22,8 +22,6 @@ from cluster_core.scan.plan import Direction
 
 __all__ = ["CachedStore"]
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _NODES_AT_A_TIME: Final = 8_192
 _RECORDS_AT_A_TIME: Final = 500
@@ -32,7 +30,9 @@ _LOADED_BYTES_MAX: Final = 1 << 20
 """More is loaded by the store, which bounds the size of what one statement loads at a time."""
 
 
-def _forwarded(method: Callable[Concatenate[Store, P], R]) -> Callable[Concatenate[Any, P], R]:
+def _forwarded[**P, R](
+    method: Callable[Concatenate[Store, P], R],
+) -> Callable[Concatenate[Any, P], R]:
     """Return a member with the signature of ``method``, which is that of the uncached store."""
     member = property(attrgetter(f"uncached.{method.__name__}"))
     return cast("Callable[Concatenate[Any, P], R]", member)
@@ -53,7 +53,7 @@ class CachedStore:
         *,
         typed: bool = False,
         first: int = 8_192,
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         view = self._view
         traversal = await Traversal.of(view, direction, types)
         sizes = (min(size, _NODES_AT_A_TIME) for size in view.sizes(first))

@@ -70,7 +70,7 @@ class VarLengthStage(HopStage):
         lists = None if self.way.slot is None else output.column(self.way.slot)
         return max(len(output), int(lists.sizes.sum()) if type(lists) is Lists else 0)
 
-    def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    def _search(self, batch: Batch) -> AsyncGenerator[Batch]:
         raise NotImplementedError
 
     async def allowed(
@@ -116,7 +116,7 @@ class CachedTrails(VarLengthStage):
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
 
-    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch]:
         way = self.way
         rows, nears, traversal = await self.prepared(batch)
         if not len(rows) or (way.most is not None and way.most < way.least):
@@ -213,7 +213,7 @@ class CachedReach(VarLengthStage):
     excludes_start: bool
     length: int | None
 
-    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch]:
         rows, _, traversal = await self.prepared(batch)
         way, begin, count = self.way, 0, 1
         revisits = way.least > 0 and not self.excludes_start and way.direction != "both"
@@ -232,7 +232,7 @@ class CachedReach(VarLengthStage):
 
     async def _matches(
         self, rows: ColumnBatch, traversal: Traversal, search: BreadthFirstSearch
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         targets = self.numbers(rows, self.way.far) if self.way.closes else None
         is_open = np.ones(len(rows), np.bool_)
         may_return = is_open.copy() if targets is None else targets == search.roots.vertices
@@ -253,7 +253,7 @@ class CachedReach(VarLengthStage):
 
     async def _reached(
         self, rows: ColumnBatch, may_return: Array, traversal: Traversal, search: BreadthFirstSearch
-    ) -> AsyncGenerator[tuple[Array, Array, Array], None]:
+    ) -> AsyncGenerator[tuple[Array, Array, Array]]:
         """Yield new pairs of the index of a row and a node, with their depth, level by level.
 
         An undirected cycle takes a search of its own, so it is sought only where ``may_return``.
@@ -276,7 +276,7 @@ class CachedReach(VarLengthStage):
         owners: Array,
         nodes: Array,
         sizes: Iterator[int],
-    ) -> AsyncGenerator[tuple[Array, Array], None]:
+    ) -> AsyncGenerator[tuple[Array, Array]]:
         """Yield the hops that rows may take from ``nodes``, as indexes into those and far ends."""
         with_edges = bool(self.way.others or self.way.each)
         for hops in traversal.expand(nodes, sizes, with_edges=with_edges):

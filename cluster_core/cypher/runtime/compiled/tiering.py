@@ -103,7 +103,7 @@ class CompiledRead:
             rows = await function(reader)
             if reader.key is not None and reader.view.reads.is_logging:
                 await reader.log_search(reader.key.spec)
-        except (Declined, CypherError, TooLarge, Overloaded):
+        except Declined, CypherError, TooLarge, Overloaded:
             run.kept_bytes, run.passing_bytes, reader.view.scanned = before
             await run.spend(0)  # or the work so far would count toward the next expression's limit
             return None

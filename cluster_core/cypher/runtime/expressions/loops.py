@@ -101,7 +101,7 @@ class _Loop(Evaluator):
 
     async def _turns(
         self, run: ExecutionContext, rows: Rows, lists: _PythonLists
-    ) -> AsyncGenerator[tuple[list[int], Rows], None]:
+    ) -> AsyncGenerator[tuple[list[int], Rows]]:
         """Yield batches with one row per list item, and the index of each one's input row."""
         owners: list[int] = []
         turns: Rows = []

@@ -430,7 +430,7 @@ async def _for_open_rows(
         try:
             vector = await operand.vector(run, batch)
             truths(vector)
-        except (CypherError, TooLarge):
+        except CypherError, TooLarge:
             run.passing_bytes = passing
         else:
             return slice(None), vector

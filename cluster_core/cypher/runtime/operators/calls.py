@@ -49,15 +49,13 @@ class Application:
 
     def apply(
         self, run: ExecutionContext, batch: Batch, buffered_max: int = _BUFFERED_MAX
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         """Yield the output. If the rows run together, it is ordered only up to ``buffered_max``."""
         if len(batch) == 1:
             return self._apply_to_row(run, batch)
         return self._apply_to_rows(run, batch, buffered_max)
 
-    async def _apply_to_row(
-        self, run: ExecutionContext, batch: Batch
-    ) -> AsyncGenerator[Batch, None]:
+    async def _apply_to_row(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch]:
         passes_through = self.optional or not self.returns
         async with aclosing(self.subplan.flow(run, batch)) as outputs:
             async for output in outputs:
@@ -70,7 +68,7 @@ class Application:
 
     async def _apply_to_rows(
         self, run: ExecutionContext, batch: Batch, buffered_max: int
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         if self.prefetch:
             await prefetch(self.prefetch, run, batch.rows())
         answered = np.zeros(len(batch), np.bool_)

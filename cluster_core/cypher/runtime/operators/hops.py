@@ -131,7 +131,7 @@ async def hops_of(
     typed: bool,
     at_a_time: int = HOPS_AT_A_TIME,
     first: int = _PIECE,
-) -> AsyncGenerator[dict[EntityId, list[Hop]], None]:
+) -> AsyncGenerator[dict[EntityId, list[Hop]]]:
     """Yield the hops by node, in several parts only if there are more than ``at_a_time``."""
     only = types[0] if types is not None and len(types) == 1 else None
     found: dict[EntityId, list[Hop]] = {}

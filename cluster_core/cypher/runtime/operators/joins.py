@@ -40,7 +40,7 @@ from cluster_core.errors import TooLarge
 __all__ = ["NESTED_ROWS_MAX", "CompositeAccess", "HashJoin", "Key", "Open", "UnionSeek"]
 
 Open: TypeAlias = Callable[..., Stage]
-Outputs: TypeAlias = AsyncGenerator[Batch, None]
+Outputs: TypeAlias = AsyncGenerator[Batch]
 
 NESTED_ROWS_MAX: Final = 3
 """So many input rows are paired with every element, which costs less than hashing those."""
@@ -101,7 +101,7 @@ class Key(NamedTuple):
     evaluator: Evaluator
     is_list: bool
 
-    async def hashed(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[_Hashed, None]:
+    async def hashed(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[_Hashed]:
         """Yield all rows, in parts of bounded size."""
         size = BATCH * (_KERNEL_BATCHES if self.evaluator.is_vectorized else 1)
         parts, passing = list(batch.slices(size)), run.passing_bytes
@@ -248,7 +248,7 @@ class HashJoin(CompositeAccess):
             output.set(self.slot, table.elements.take(places))
             yield RowBatch(output.rows()) if view is None else output
 
-    async def _tables(self) -> AsyncGenerator[_Table, None]:
+    async def _tables(self) -> AsyncGenerator[_Table]:
         if self._table is not None:
             yield self._table
             return
@@ -273,7 +273,7 @@ class HashJoin(CompositeAccess):
             self._table = table if is_whole else None
             yield table
 
-    async def _scanned(self) -> AsyncGenerator[_Hashed, None]:
+    async def _scanned(self) -> AsyncGenerator[_Hashed]:
         async with aclosing(self.through(self.scan, RowBatch([[None] * len(self.seed)]))) as found:
             async for batch in found:
                 async with aclosing(self.build_key.hashed(self.run, batch)) as parts:

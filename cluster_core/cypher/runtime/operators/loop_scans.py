@@ -68,7 +68,7 @@ class LoopScan(CompositeAccess):
     limited_size: float | None
     """The estimated number of elements, if ``EXISTS`` or a ``LIMIT`` may need only the first."""
 
-    async def candidates(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def candidates(self, batch: Batch) -> AsyncGenerator[Batch]:
         run = self.run
         if (history := run.subqueries.get(self.history)) is None:
             history = run.subqueries[self.history] = _History()
@@ -94,7 +94,7 @@ class LoopScan(CompositeAccess):
             return has_repeated and _DEEP_SHARE * history.longest_entries >= size
         return has_repeated or self.keys is not None  # the first row computes every key anyway
 
-    async def _scan(self, batch: Batch, history: _History) -> AsyncGenerator[Batch, None]:
+    async def _scan(self, batch: Batch, history: _History) -> AsyncGenerator[Batch]:
         store, entries, is_repeated = self.run.store, 0, history.has_scanned
         history.has_scanned = True
         async with aclosing(self.through(self.nested, batch)) as outputs:
@@ -117,7 +117,7 @@ class LoopScan(CompositeAccess):
         await compute(len(table.scanned), table.sort)
         return table
 
-    async def _probe(self, batch: Batch, table: _LiveTable) -> AsyncGenerator[Batch, None]:
+    async def _probe(self, batch: Batch, table: _LiveTable) -> AsyncGenerator[Batch]:
         for changed in batched(table.take_changes()):
             fitting = table.remove(changed)
             table.add(fitting, await self._hashes_of(fitting))

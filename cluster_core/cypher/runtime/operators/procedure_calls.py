@@ -181,7 +181,7 @@ class ProcedureCall(Stage):
 
     async def outputs(
         self, row: Row, arguments: list[Datum] | None = None
-    ) -> AsyncGenerator[Rows | ColumnBatch, None]:
+    ) -> AsyncGenerator[Rows | ColumnBatch]:
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
         if arguments is None:

@@ -56,7 +56,7 @@ async def typed_ranks(run: ExecutionContext, parts: Sequence[Vector]) -> Array |
         if len(kinds) > 1:
             return None
         return await compute(size // _BYTES_PER_ELEMENT, partial(_ranks, typed))
-    except (Declined, UnicodeEncodeError):
+    except Declined, UnicodeEncodeError:
         return None
     finally:
         call.close()

@@ -88,7 +88,7 @@ class SemiJoinSeek(BatchStage):
     def accept(self, batch: Batch) -> Batches:
         return in_input_order(self.run, batch, self.order_tag, self._distinct)
 
-    async def _distinct(self, rows: Batch) -> AsyncGenerator[Batch, None]:
+    async def _distinct(self, rows: Batch) -> AsyncGenerator[Batch]:
         rows.set(self.tag, Numbers(np.arange(len(rows))))
         slots = [self.node] if len(rows) == 1 else [self.tag, self.node]
         grouper = Grouper(len(slots), self.keeper())
@@ -100,7 +100,7 @@ class SemiJoinSeek(BatchStage):
         finally:
             self.release()
 
-    async def _candidates(self, rows: Batch) -> AsyncGenerator[Batch, None]:
+    async def _candidates(self, rows: Batch) -> AsyncGenerator[Batch]:
         """After an error every node is one. The condition then raises it, if it concerns a row."""
         with suppress(*((CypherError, TooLarge) if self.is_rechecked else ())):
             for pattern in self.patterns:

@@ -240,7 +240,8 @@ class Sort(BatchStage, BlockingStage):
         ids = [(await table.assign_growing(self.run, it.codes, self.keep))[0] for it in parts]
         ranks = await self._ranks([parts[0].with_codes(table.keys)])
         self.keep(-table.size_bytes)
-        return await compute(count, lambda: ranks.take(np.concatenate(ids)))
+        ranked: Array = await compute(count, lambda: ranks.take(np.concatenate(ids)))
+        return ranked
 
     async def _ranks(self, parts: Sequence[Vector]) -> Array:
         """Return the rank of each value in Cypher's order. Equivalent values have the same rank."""
@@ -301,7 +302,7 @@ class Sort(BatchStage, BlockingStage):
             async for output in outputs:
                 yield output
 
-    async def _rows_at(self, order: Array) -> AsyncGenerator[Batch, None]:
+    async def _rows_at(self, order: Array) -> AsyncGenerator[Batch]:
         blocks = [it.rows for it in self.blocks]
         size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
         fitting = sum(map(len, blocks)) * _BLOCK_BYTES // max(self.kept_bytes, 1)

@@ -273,7 +273,7 @@ async def _evaluated(group: list[Setting], run: ExecutionContext, rows: Rows) ->
         return None
     try:
         return await value.column(run, rows)
-    except (CypherError, TooLarge):
+    except CypherError, TooLarge:
         return None
 
 

@@ -65,7 +65,7 @@ class Reach(Stage):
 
     async def _levels(
         self, row: Row, seen: set[EntityId]
-    ) -> AsyncGenerator[tuple[int, list[EntityId]], None]:
+    ) -> AsyncGenerator[tuple[int, list[EntityId]]]:
         """Yield newly reached nodes in chunks, with their depth. Then ``seen`` holds all of them.
 
         The last hop of a count, usually the largest, runs no Python code per node.
@@ -115,7 +115,7 @@ class _Steps(NamedTuple):
 
 async def _steps(
     run: ExecutionContext, way: HopSpec, row: Row, nodes: list[EntityId]
-) -> AsyncGenerator[_Steps, None]:
+) -> AsyncGenerator[_Steps]:
     """Yield the relationships at ``nodes`` that the search for ``row`` may follow."""
     barred = way.walked(row)
     await run.spend(READ_WORK)
@@ -238,7 +238,7 @@ class RepeatReach(InterleavingStage):
 
     async def _levels(
         self, rows: Rows, visited: dict[_Visit, list[Edge]]
-    ) -> AsyncGenerator[tuple[int, list[_Visit]], None]:
+    ) -> AsyncGenerator[tuple[int, list[_Visit]]]:
         """Yield new visits with their depth. ``visited`` has the first edges of their walks."""
         way = self.way
         starts = [row[way.near].id for row in rows]

@@ -63,7 +63,7 @@ class Step:
         run: ExecutionContext,
         starts: Iterable[tuple[Row, EntityId]],
         is_wanted: Callable[[Vector], Awaitable[Array]] | None = None,
-    ) -> AsyncGenerator[list[tuple[int, EntityId, tuple[Edge, ...]]], None]:
+    ) -> AsyncGenerator[list[tuple[int, EntityId, tuple[Edge, ...]]]]:
         """Yield batches of matches: the index of the start, the far node, and the edges.
 
         ``is_wanted`` masks the far nodes, before any object is made for a match.

@@ -120,7 +120,7 @@ class SelectPaths(Stage):
     def freeing(self) -> Iterator[None]:
         return iter(()) if self._graph is None else self._graph.freeing()
 
-    async def _search(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
+    async def _search(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows]:
         ends: list[int] = []
         waiting: defaultdict[int, list[_Partition]] = defaultdict(list)
         while True:
@@ -139,7 +139,7 @@ class SelectPaths(Stage):
             yield self._taken()
             ends = await graph.grow()
 
-    async def _search_to(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
+    async def _search_to(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows]:
         """Like :meth:`_search`, for a bound far end."""
         assert self.far is not None
         partition, target, due = _Partition(0, self._count), row[self.far].id, 0
@@ -158,7 +158,7 @@ class SelectPaths(Stage):
 
     async def _growing(
         self, graph: StateGraph, row: Row, target: EntityId
-    ) -> AsyncGenerator[StateGraph, None]:
+    ) -> AsyncGenerator[StateGraph]:
         """Yield ``graph`` at each radius. Once it is wide, first yield a few pruned graphs."""
         backward = self.backward if self._pruned_rows < _PRUNED_ROWS_MAX else None
         yield graph
@@ -188,7 +188,7 @@ class SelectPaths(Stage):
 
     async def _select(
         self, graph: StateGraph, row: Row, partition: _Partition
-    ) -> AsyncGenerator[Rows, None]:
+    ) -> AsyncGenerator[Rows]:
         """Add the partition's paths within the horizon to the output, and yield full batches."""
         groups = self.selector.groups
         is_closed = self.mode == "acyclic" and graph.places[partition.end][0] == row[self.near].id

@@ -314,9 +314,7 @@ class Shortest(TrailSearch):
         async with aclosing(flow(self.test, self.run, rows)) as batches:
             return [row async for batch in batches for row in batch]
 
-    async def _candidates(
-        self, row: Row, shared: Tree | None
-    ) -> AsyncGenerator[tuple[int, Rows], None]:
+    async def _candidates(self, row: Row, shared: Tree | None) -> AsyncGenerator[tuple[int, Rows]]:
         """Yield paths by increasing length. An empty batch announces a length before its search."""
         way = self.way
         assert way.slot is not None

@@ -95,9 +95,7 @@ class TrailSearch(Stage):
         self.known_hops += count
         self.keep(_HOP_BYTES * count)
 
-    async def trails(
-        self, rows: Rows, least: int, most: int | None
-    ) -> AsyncGenerator[list[Trail], None]:
+    async def trails(self, rows: Rows, least: int, most: int | None) -> AsyncGenerator[list[Trail]]:
         """Enumerate trails depth first, in batches that bound memory and share their reads."""
         waiting = [Trail(row, row[self.way.near]) for row in reversed(rows)]
         held = 0

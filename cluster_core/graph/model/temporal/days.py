@@ -65,7 +65,7 @@ def _days(make: Callable[[int, int, int], date], year: int, part: int, day: int,
     cycles, rest = divmod(year - 2000, _CYCLE_YEARS)
     try:
         return make(2000 + rest, part, day).toordinal() - _EPOCH + cycles * CYCLE_DAYS
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(f"the year {year} has no day {day} of {unit} {part}") from None
 
 

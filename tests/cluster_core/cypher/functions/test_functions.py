@@ -76,7 +76,7 @@ def _argument(chance: random.Random, signature: Signature, index: int) -> Datum:
 def _outcome(function: Callable[..., Datum], *arguments: Any) -> Datum:
     try:
         value = function(*arguments)
-    except (CypherError, TooLarge):
+    except CypherError, TooLarge:
         return None
     except Exception as error:
         error.add_note(repr(arguments))

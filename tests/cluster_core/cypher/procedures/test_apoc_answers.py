@@ -35,7 +35,7 @@ def statement_of(case):
 async def answer_of(server, case):
     try:
         return canonical(await value_of(server, statement_of(case), bytes=b"\x01\xff"))
-    except (CypherError, InvalidRequest):
+    except CypherError, InvalidRequest:
         return "error"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from compression import zstd
 from unittest.mock import patch
 
 import msgspec
@@ -13,7 +14,6 @@ from hypothesis import strategies as st
 from cluster_core.common.ports import GATHERED
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.indexes.derived import Pair
-from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest import external_sort
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, chunks_of
 from cluster_core.jobs.ingest.pair_batch import PairBatch

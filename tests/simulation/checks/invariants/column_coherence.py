@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Coroutine, Iterator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -33,7 +33,6 @@ from tests.simulation.harness.world import World
 
 __all__ = ["ColumnCoherence"]
 
-T = TypeVar("T")
 
 _INTERVAL_S: Final = 0.2
 _PATIENCE_S: Final = 5.0
@@ -184,7 +183,7 @@ async def _spend_nothing(_: int) -> None:
     return None
 
 
-def _at_once(work: Coroutine[Any, Any, T]) -> T:
+def _at_once[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends. Invariants are checked between turns of the loop."""
     try:
         work.send(None)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from compression import zstd
+
 from cluster_core.common.ports import DATA, GATHERED
-from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 from tests.simulation.checks.invariants.view import Life, ReplicaView

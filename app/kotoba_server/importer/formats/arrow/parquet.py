@@ -60,7 +60,7 @@ def row_count(path: Path) -> int:
     try:
         with path.open("rb") as raw:
             return int(pq.read_metadata(raw).num_rows)
-    except (pa.ArrowException, OSError, UnicodeDecodeError):
+    except pa.ArrowException, OSError, UnicodeDecodeError:
         return 0
 
 

@@ -85,7 +85,7 @@ def _range_indexes(schema: Any, rows: Callable[[], int]) -> list[tuple[str, rang
             for index in (schema.pandas_metadata or {}).get("index_columns", ())
             if isinstance(index, dict) and index["name"] is not None
         ]
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise Unreadable("its pandas metadata is invalid") from None
     indexes = [(name, values) for name, values in indexes if name not in schema.names]
     for name, values in indexes:

@@ -69,7 +69,7 @@ class Dialect:
             return [cells[place::width] for place in range(width)]
         try:
             columns = list(zip(*self.parse(lines), strict=True))
-        except (csv.Error, ValueError):
+        except csv.Error, ValueError:
             return None
         return columns if len(columns) == width and len(columns[0]) == len(lines) else None
 

@@ -130,7 +130,7 @@ def _is_graphson(source: Source, graph: dict[str, Keys]) -> bool:
         return is_graphson_edge(next(edges).value)
 
 
-def _array_in(path: Path, encoding: str | None, keys: Keys) -> Generator[Document, None, None]:
+def _array_in(path: Path, encoding: str | None, keys: Keys) -> Generator[Document]:
     with path.open("rb") as raw:
         yield from _documents(JsonStream(unpacked(raw, refuse_bombs=False), encoding), keys)
 

@@ -62,7 +62,7 @@ class DateStyles:
             epoch = datetime(1899, 12, 31 if 0 < serial < _LEAP_DAY else 30)
         try:
             moment = epoch + timedelta(milliseconds=round(serial * _DAY_MILLISECONDS))
-        except (OverflowError, ValueError):
+        except OverflowError, ValueError:
             return f"day {serial:g} is not in the years 1 to 9999"
         return moment.date() if moment.time() == time() else moment
 

@@ -46,7 +46,7 @@ def scan_xls(content: bytes, name: str, number: int) -> Scan | None:
                     sheet.correct(row, column, value)
                 elif (correction := styles.correction(style, value)) is not None:
                     sheet.correct(row, column, correction)
-    except (struct.error, LookupError, ValueError):
+    except struct.error, LookupError, ValueError:
         return None
     return sheet
 

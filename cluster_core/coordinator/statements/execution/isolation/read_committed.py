@@ -117,7 +117,7 @@ class ReadCommitted(Isolation):
         """After a loss of locks, a duplicate may be another's use of a key that this one had."""
         try:
             return await self._run_once(statement)
-        except (AlreadyExists, ConstraintViolated):
+        except AlreadyExists, ConstraintViolated:
             await self.locks.confirm(deadline)
             if self.locks.are_intact:
                 raise
@@ -225,7 +225,7 @@ class ReadCommitted(Isolation):
         while read_sets:
             try:
                 await self._context.validation.validate(read_sets, deadline)
-            except (Conflict, NoLeader):
+            except Conflict, NoLeader:
                 if not self._context.router.may_try_again(deadline):
                     raise
                 await asyncio.sleep(RETRY_DELAY_S)

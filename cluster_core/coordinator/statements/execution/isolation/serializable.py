@@ -153,7 +153,7 @@ class Serializable(Isolation):
         await self.locks.after_failure(stale, deadline)
         try:
             await self._restart()
-        except (ReplayDiffers, Overloaded):
+        except ReplayDiffers, Overloaded:
             return False
         return True
 

@@ -150,7 +150,7 @@ class StatementFilter:
         try:
             with store.account, limiting_values(context.limits):
                 return self._matches(candidates, store, are_procedures_tested)
-        except (KotobaError, ValueError):  # too much work, or a statement of another release
+        except KotobaError, ValueError:  # too much work, or a statement of another release
             self._has_failed = True
             return True
 

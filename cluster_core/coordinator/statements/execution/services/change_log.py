@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from itertools import groupby
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.scheduling.scheduler import give_way
@@ -32,7 +32,6 @@ from cluster_core.graph.model.records import VERTEX
 
 __all__ = ["SnapshotChangeLog"]
 
-T = TypeVar("T")
 
 PAGE_CHANGES: Final = 64
 """The changes whose states are in memory together. Each has up to four records."""
@@ -68,7 +67,7 @@ class SnapshotChangeLog:
                 since = max(since + 1, parse_timestamp(error.extra["kept_since"]))
         return Position(since)
 
-    async def after(self, start: Position) -> AsyncGenerator[list[EntityChange], None]:
+    async def after(self, start: Position) -> AsyncGenerator[list[EntityChange]]:
         since = start.timestamp - (start.sequence != LAST_SEQUENCE)
         end = (await self.current()).timestamp
         self._feed.require_start(since)
@@ -82,7 +81,7 @@ class SnapshotChangeLog:
                     yield await self._with_states(run[at : at + PAGE_CHANGES], count + at)
                 count += len(run)
 
-    async def _runs(self, since: Timestamp, end: Timestamp) -> AsyncGenerator[list[Change], None]:
+    async def _runs(self, since: Timestamp, end: Timestamp) -> AsyncGenerator[list[Change]]:
         """Yield the changes in order, in non-empty lists that each have one timestamp."""
         while since < end:
             changes, reached = await self._when_closed(end, partial(self._feed.gather, since, end))
@@ -95,7 +94,7 @@ class SnapshotChangeLog:
                         yield piece
             since = reached
 
-    async def _pieces(self, timestamp: Timestamp) -> AsyncGenerator[list[Change], None]:
+    async def _pieces(self, timestamp: Timestamp) -> AsyncGenerator[list[Change]]:
         """Yield the changes of a large timestamp in order, with one pass for each phase."""
         for phase in _PHASES:
             for group in self._context.router.partitions.groups:
@@ -110,7 +109,7 @@ class SnapshotChangeLog:
                     last = piece[-1]
                     await give_way()
 
-    async def _when_closed(self, timestamp: Timestamp, read: Callable[[], Awaitable[T]]) -> T:
+    async def _when_closed[T](self, timestamp: Timestamp, read: Callable[[], Awaitable[T]]) -> T:
         """Run ``read`` once ``timestamp`` is closed, with retries until the deadline."""
         while True:
             try:

@@ -84,7 +84,7 @@ class Deletion:
 
     def _links(
         self, nodes: list[EntityId], *, first: int = PAGE_MAX, typed: bool = False
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         others = [one for one in nodes if one not in self._elements.deleted_hubs]
         return self._overlay.expand(others, "both", None, typed, first)
 

@@ -68,7 +68,7 @@ class IndexSearch:
 
     async def pages(
         self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
-    ) -> AsyncGenerator[_Page, None]:
+    ) -> AsyncGenerator[_Page]:
         definition = await self._definition(query)
         if query.is_clause and not query.limit:
             return
@@ -161,7 +161,7 @@ class IndexSearch:
 
     async def _ranked(
         self, definition: IndexDefinition, searcher: _Searcher, query: IndexQuery
-    ) -> AsyncGenerator[Hits, None]:
+    ) -> AsyncGenerator[Hits]:
         """Yield all hits in pages. When they are used up, search again for more."""
         extra = await self._own_entries(definition, searcher)
         most = searcher.begin(self._changed) + len(extra)

@@ -79,7 +79,7 @@ async def has_stored_links(
 
 async def _stored_links(
     reader: SnapshotReader, changes: WriteBuffer, nodes: list[EntityId], first: int
-) -> AsyncGenerator[Links, None]:
+) -> AsyncGenerator[Links]:
     hop = Hop(direction="both", labelled=True)
     async for links in reader.unfiltered_adjacent(nodes, hop, first):
         if (left := changes.without_deleted(links)).edges:

@@ -42,7 +42,7 @@ class StoreReads(StoreBase):
 
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
-    ) -> AsyncGenerator[Sequence[Element], None]:
+    ) -> AsyncGenerator[Sequence[Element]]:
         if noted := self.snapshot_reader.for_procedure():
             noted.search(KINDS[search.of], search.labels, search.where)
         return self._overlay.scan(search, first, order)
@@ -113,7 +113,7 @@ class StoreReads(StoreBase):
 
     def search(
         self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
-    ) -> AsyncGenerator[list[tuple[Element, float]], None]:
+    ) -> AsyncGenerator[list[tuple[Element, float]]]:
         search = IndexSearch(self._context, self.snapshot_reader, self._elements, self.changes)
         return search.pages(query, keep, traffic)
 
@@ -125,7 +125,7 @@ class StoreReads(StoreBase):
         *,
         typed: bool = False,
         first: int = 8_192,
-    ) -> AsyncGenerator[Links, None]:
+    ) -> AsyncGenerator[Links]:
         if noted := self.snapshot_reader.for_procedure():
             noted.expand(nodes := list(nodes), direction, types)
         return self._overlay.expand(nodes, direction, types, typed, first)

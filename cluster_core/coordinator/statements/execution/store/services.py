@@ -26,11 +26,11 @@ class StoreServices(StoreBase):
     def steady_s(self) -> float:
         return self._context.reads.steady_s()
 
-    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk]:
         self._begin_unrepeatable()
         return self._context.csv_files.read(url, format)
 
-    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+    def read_text(self, url: str) -> AsyncGenerator[str]:
         self._begin_unrepeatable()
         return self._context.csv_files.read_text(url)
 

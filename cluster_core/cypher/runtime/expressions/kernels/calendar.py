@@ -56,7 +56,8 @@ def add_months(days: Array, months: Array) -> Array:
 
 
 def _monday(days: Array) -> Array:
-    return (days + 3) // 7 * 7 - 3
+    mondays: Array = (days + 3) // 7 * 7 - 3
+    return mondays
 
 
 def _week_year(days: Array) -> Array:

@@ -68,7 +68,7 @@ def text_kernel(body: Callable[..., Awaitable[Vector]]) -> Callable[..., Awaitab
         call = TextCall(run, is_divisible=len(operands[0]) > BATCH)
         try:
             result = await body(call, *operands)
-        except (Declined, UnicodeEncodeError):
+        except Declined, UnicodeEncodeError:
             return None
         finally:
             call.close()
