@@ -38,7 +38,8 @@ _PAGE_S: Final = 0.02
 
 def serve(descriptor: int) -> None:
     server = attach(descriptor)
-    faulthandler.enable(all_threads=False)
+    # The server reads the place of a crash from the last stack, which must be that of Python.
+    faulthandler.enable(all_threads=False, c_stack=False)
     faulthandler.register(signal.SIGUSR1, all_threads=False, chain=True)
     with suppress(OSError):
         os.nice(_NICENESS)
