@@ -20,6 +20,7 @@ import inspect
 import json
 import re
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -262,7 +263,7 @@ def _members(path: tuple[str, ...], cls: type) -> Iterator[Fact]:
         yield from (((*path, f"base {base.__name__}"), "") for base in _public_bases(cls))
     for base in cls.__mro__:
         if base.__module__.startswith(_PACKAGES):
-            for name in {*vars(base), *vars(base).get("__annotations__", ())}:
+            for name in {*vars(base), *get_annotations(base, format=Format.STRING)}:
                 if not name.startswith(("_", "model_")):
                     yield from _object((*path, name), getattr(cls, name, None))
 

@@ -231,10 +231,10 @@ class Meter:
     def counting(self, *, with_calls: bool) -> Iterator[Counter[Any]]:
         """Count the events of the block. The counter is complete when the block has ended."""
         events, frames = self._events, self._frames = Counter(), []
-        entries, profile = self._entries(), cProfile.Profile(subcalls=False, builtins=False)
+        entries, profile = self._entries(), cProfile.Profile()
         if with_calls:
             gc.collect()  # or the finalizers of earlier runs would count
-            profile.enable()
+            profile.enable(subcalls=False, builtins=False)
         try:
             yield events
         finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import inspect
 import threading
 import weakref
 
@@ -271,7 +272,7 @@ async def test_a_few_rows_do_not_keep_the_converted_lists_of_all_alive():
     assert few.values()[0] is lists[3]
     dropped, kept = lists[50], lists[3]
     del origin, lists
-    assert not gc.get_referrers(dropped)
+    assert not [it for it in gc.get_referrers(dropped) if not inspect.iscoroutine(it)]  # this test
     assert few.take(np.array([0, 0, 0])).values()[0] is few.values()[0] == kept
 
 
