@@ -1,6 +1,9 @@
 /**
  * Generates `src/schema.ts`, the request and response types of the HTTP API, from the OpenAPI
  * document: `node generate.js ../../openapi/openapi.json src/schema.ts`.
+ *
+ * openapi-typescript builds the types with the compiler API of TypeScript 5, and accepts no newer
+ * version. The dashboard checks the client's sources with TypeScript 7.
  */
 
 import { readFileSync, writeFileSync } from "node:fs";

@@ -75,7 +75,7 @@ export interface ClientOptions extends Settings, CredentialOptions {
   readonly fetch?: typeof fetch;
   /** Called with the error before each retry, for logging. */
   readonly onRetry?: (reason: KotobaError) => void;
-  /** Replaces the platform's WebSocket. Node.js 20 has none, so pass the one from `ws`. */
+  /** Replaces the platform's WebSocket, for example with the one from `ws`. */
   readonly WebSocket?: WebSocketClass;
 }
 
