@@ -14,7 +14,7 @@ const { metafile } = await build({
   bundle: true,
   minify: true,
   format: "esm",
-  target: "es2022",
+  target: "es2024",
   logLevel: "warning",
   banner: { js: banner, css: banner },
   metafile: true,

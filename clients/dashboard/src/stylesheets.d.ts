@@ -1,0 +1,2 @@
+/** esbuild bundles the imported stylesheets, which export nothing. */
+declare module "*.css" {}
