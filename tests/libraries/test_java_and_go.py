@@ -45,6 +45,8 @@ JAVA_PROGRAMS = {
 }
 """The Maven module and the main class of each."""
 SPRING_PROGRAMS = ("spring3", "spring4")
+GO_PROGRAMS = {"golang5": ("v5", "driver5.mod"), "golang6": ("v6", "go.mod")}
+"""The driver's major version and the module file of each."""
 
 
 def run(command, **options):
@@ -70,10 +72,16 @@ def java(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def go(tmp_path_factory):
+    """The command of each Go program. They differ only in the import path of the driver."""
     require("go")
-    program = tmp_path_factory.mktemp("go") / "program"
-    run(["go", "build", "-buildvcs=false", "-o", program], cwd=HERE / "go")
-    return {"golang": [program]}
+    commands = {}
+    for name, (version, module_file) in GO_PROGRAMS.items():
+        folder = shutil.copytree(HERE / "go", tmp_path_factory.mktemp(name), dirs_exist_ok=True)
+        for source in folder.glob("*.go"):
+            source.write_text(source.read_text().replace("-driver/v6/", f"-driver/{version}/"))
+        run(["go", "build", "-buildvcs=false", "-modfile", module_file, "-o", name], cwd=folder)
+        commands[name] = [folder / name]
+    return commands
 
 
 @contextmanager
@@ -126,8 +134,9 @@ def test_a_java_program_works(java, cluster, name):
     run([*java[name], "check"], env=new_login(cluster, name, name), timeout=WITHIN_S)
 
 
-def test_the_go_program_works(go, cluster):
-    run([*go["golang"], "check"], env=new_login(cluster, "golang", "golang"), timeout=WITHIN_S)
+@pytest.mark.parametrize("name", GO_PROGRAMS)
+def test_a_go_program_works(go, cluster, name):
+    run([*go[name], "check"], env=new_login(cluster, name, name), timeout=WITHIN_S)
 
 
 @pytest.mark.parametrize("name", SPRING_PROGRAMS)
@@ -216,8 +225,9 @@ def test_the_spring_application_has_the_method_of_the_manual():
 
 
 def test_the_manual_names_the_tested_versions():
-    pins = "".join(path.read_text() for path in (*HERE.glob("java/**/pom.xml"), HERE / "go/go.mod"))
-    versions = re.findall(r"(?:<boot.version>|<driver.version>|/v5 v)(\d+\.\d+)", pins)
+    files = (*HERE.glob("java/**/pom.xml"), *HERE.glob("go/*.mod"))
+    pins = "".join(path.read_text() for path in files)
+    versions = re.findall(r"(?:<boot.version>|<driver.version>|/v\d v)(\d+\.\d+)", pins)
     page = (ROOT / "docs/use/drivers.md").read_text()
     rows = re.findall(r"(?m)^\| (?:Java|Go|Spring)[^|]*\|([^|]*)", page)
     assert sorted(re.findall(r"\d+\.\d+", "".join(rows))) == sorted(versions)
