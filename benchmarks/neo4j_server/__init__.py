@@ -35,7 +35,7 @@ QUICK_START: Final = ("-Xmx3g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 """JVM options for tests. They save compilation at the cost of speed, so no benchmark uses them."""
 
 _HERE: Final = Path(__file__).parent
-_CLASS_PATH_GOAL: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
+_CLASS_PATH_GOAL: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath"
 _WITHOUT_FLEET: Final = {
     "dbms.fleet_manager.enabled": "false",
     "server.fleet_discovery.enabled": "false",

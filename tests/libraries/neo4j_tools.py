@@ -24,7 +24,7 @@ from tests.dashboard.visit import BROWSER, OPTIONS, PATIENCE_MS, expect
 from tests.prerequisites import require
 
 POM = Path(__file__).parent / "tools/pom.xml"
-CLASS_PATH_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
+CLASS_PATH_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath"
 JVM_OPTIONS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
 
