@@ -26,8 +26,10 @@ embeddings = SimpleNamespace(
 """,
     "Graphiti": """
 from agent_memory import IngredientEmbedder, KeepOrder, ScriptedModel
+from graphiti_core.llm_client import LLMRuntime, LLMTransport
 llm, embedder, reranker = ScriptedModel(config=None), IngredientEmbedder(), KeepOrder()
 llm.sentence = "Pesto needs basil"
+runtime = LLMRuntime(LLMTransport(llm).model("scripted"))
 """,
 }
 """For each example, stand-ins for the models that the reader supplies."""

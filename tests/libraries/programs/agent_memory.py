@@ -5,9 +5,12 @@ from datetime import UTC, datetime
 
 from graphiti_core import Graphiti
 from graphiti_core.cross_encoder import CrossEncoderClient
+from graphiti_core.driver.neo4j_driver import Neo4jDriver
 from graphiti_core.embedder import EmbedderClient
-from graphiti_core.llm_client import LLMClient
+from graphiti_core.llm_client import LLMClient, LLMRuntime, LLMTransport
 from kitchen import PASSWORD, URL, USER, embedding, query
+
+GROUP = "kitchen"
 
 
 class IngredientEmbedder(EmbedderClient):
@@ -47,21 +50,27 @@ class ScriptedModel(LLMClient):
 async def main():
     model = ScriptedModel(config=None)
     memory = Graphiti(
-        URL, USER, PASSWORD, model, embedder=IngredientEmbedder(), cross_encoder=KeepOrder()
+        Neo4jDriver(URL, USER, PASSWORD),
+        llm_runtime=LLMRuntime(LLMTransport(model).model("scripted")),
+        embedder=IngredientEmbedder(),
+        cross_encoder=KeepOrder(),
     )
     await memory.build_indices_and_constraints()
     query("CALL db.awaitIndexes()")
     sentences, episodes = ["Risotto needs rice", "Pesto needs basil"], []
     for day, sentence in enumerate(sentences, start=1):
         model.sentence, time = sentence, datetime(2024, 5, day, tzinfo=UTC)
-        added = await memory.add_episode(f"day {day}", sentence, "chat", reference_time=time)
+        added = await memory.add_episode(f"day {day}", sentence, "chat", time, group_id=GROUP)
         episodes.append(added.episode)
 
-    earlier = await memory.retrieve_episodes(datetime(2024, 5, 1, 12, tzinfo=UTC))
+    earlier = await memory.retrieve_episodes(
+        datetime(2024, 5, 1, 12, tzinfo=UTC), group_ids=[GROUP]
+    )
     assert [episode.content for episode in earlier] == sentences[:1]
-    assert (await memory.search("Which dish has basil?"))[0].fact == "Pesto needs basil"
+    found = await memory.search("Which dish has basil?", group_ids=[GROUP])
+    assert found.edges[0].fact == "Pesto needs basil"
 
-    await memory.remove_episode(episodes[1].uuid)
+    await memory.remove_episode(episodes[1].uuid, GROUP)
     facts = query("MATCH (a:Entity)-[r:RELATES_TO]->(b) RETURN a.name, r.name, b.name")
     assert facts == [("Risotto", "NEEDS", "rice")]
     await memory.close()
