@@ -25,7 +25,6 @@ PREREQUISITES: Final = {
     "go": "Go 1.27, and Debian's golang-gopkg-validator.v2-dev",
     "grafana": "the real image of Grafana",
     "java": "JDK 25, and Debian's libjakarta-annotation-api-java",
-    "jdk17": "JDK 17, for Spark, in JAVA_HOME or /usr/lib/jvm",
     "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",
     "logrotate": "logrotate",

@@ -5,6 +5,7 @@ The program ``programs/spark_frames.py`` asserts its own results.
 
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,6 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
 from tests.libraries.neo4j_tools import download_jars, url_of
 from tests.libraries.test_libraries import HERE, KEY, interpreter_with, run_program
-from tests.prerequisites import missing
 from tests.routing import wait_routed
 
 pytestmark = [pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
@@ -21,16 +21,9 @@ pytestmark = [pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 POM = HERE / "spark/pom.xml"
 
 
-def jdk_17() -> Path:
-    """Return the folder of a JDK 17, the newest that Spark 3 supports."""
-    for home in (Path(os.environ.get("JAVA_HOME", "/")), *sorted(Path("/usr/lib/jvm").glob("*"))):
-        if (home / "release").exists() and 'JAVA_VERSION="17' in (home / "release").read_text():
-            return home
-    return missing("jdk17")
-
-
 def test_spark_writes_and_reads_a_graph_in_partitions(tmp_path: Path) -> None:
-    arguments = [jdk_17(), os.pathsep.join(download_jars(tmp_path, POM))]
+    class_path = os.pathsep.join(download_jars(tmp_path, POM))
+    arguments = [Path(shutil.which("java")).resolve().parents[1], class_path]
     command = [interpreter_with("spark"), HERE / "programs/spark_frames.py", *arguments]
     key = tmp_path / "admin.key"
     key.write_text(KEY)

@@ -21,7 +21,8 @@ SENT = {
 os.environ.update(JAVA_HOME=sys.argv[1], SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_DIRS=os.getcwd())
 spark = (
     SparkSession.builder.master(f"local[{TASKS}]")
-    .config("spark.driver.extraClassPath", sys.argv[2])
+    # Not extraClassPath, with which the Netty in the connector would hide the newer one of Spark.
+    .config("spark.jars", sys.argv[2].replace(os.pathsep, ","))
     .config("spark.driver.extraJavaOptions", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
     .config("spark.ui.enabled", "false")
     .config("spark.sql.shuffle.partitions", TASKS)

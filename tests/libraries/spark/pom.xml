@@ -7,8 +7,8 @@
   <dependencies>
     <dependency>
       <groupId>org.neo4j</groupId>
-      <artifactId>neo4j-connector-apache-spark_2.12</artifactId>
-      <version>5.0.3_for_spark_3</version>
+      <artifactId>neo4j-connector-apache-spark_2.13</artifactId>
+      <version>5.3.8_for_spark_3</version>
     </dependency>
   </dependencies>
 </project>
