@@ -13,8 +13,8 @@ from tests.libraries.neo4j_tools import JVM_OPTIONS, run
 from tests.prerequisites import require
 from tests.waiting import eventually
 
-VERSION = "26.0.7"
-UNPACK_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:unpack"
+VERSION = "26.7.3"
+UNPACK_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack"
 START_S = 900
 
 
