@@ -162,6 +162,45 @@ async def test_a_new_worker_runs_the_code_of_the_startup_or_says_why_not(tmp_pat
         assert await column(server, "RETURN acme.run(0)") == [0]
 
 
+INHERITS = """
+import multiprocessing
+from kotoba_plugin import function
+
+TABLE = {}
+
+def look_up(key):
+    return TABLE.get(key)
+
+@function
+def square(number: int) -> int:
+    TABLE[number] = number * number
+    with multiprocessing.Pool(1) as pool:
+        return pool.apply(look_up, [number])
+"""
+CHOOSES = """
+import multiprocessing
+from kotoba_plugin import function
+
+multiprocessing.set_start_method("spawn")
+
+@function
+def method() -> str:
+    return multiprocessing.get_start_method()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plugin", "call", "expected"),
+    [(INHERITS, "square(3)", 9), (CHOOSES, "method()", "spawn")],
+    ids=["by default", "by choice"],
+)
+async def test_processes_are_forked_unless_the_plugin_chooses(tmp_path, plugin, call, expected):
+    (tmp_path / "acme.py").write_text(plugin)
+    async with lab_server(tmp_path) as server:
+        assert await column(server, f"RETURN acme.{call}") == [expected]
+
+
 POOLS = """
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context

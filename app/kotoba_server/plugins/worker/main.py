@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import faulthandler
 import inspect
+import multiprocessing.context
 import os
 import signal
 import socket
+import sys
 import threading
 import traceback
 from collections.abc import Mapping
@@ -41,12 +43,23 @@ def serve(descriptor: int) -> None:
     # The server reads the place of a crash from the last stack, which must be that of Python.
     faulthandler.enable(all_threads=False, c_stack=False)
     faulthandler.register(signal.SIGUSR1, all_threads=False, chain=True)
+    _fork_by_default()
     with suppress(OSError):
         os.nice(_NICENESS)
     session = _Session(server)
     with data_limit(_RESERVED_FACTOR * session.memory_bytes_max):
         session.send(session.loader.load())
         session.serve(None)
+
+
+def _fork_by_default() -> None:
+    """On Linux, let the processes of a plugin inherit its state, as they did before Python 3.14.
+
+    After ``set_start_method``, a plugin's own call of that function would fail.
+    """
+    if sys.platform == "linux":
+        default: Any = multiprocessing.context._default_context
+        default._default_context = multiprocessing.get_context("fork")
 
 
 @cache
