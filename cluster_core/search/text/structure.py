@@ -15,6 +15,7 @@ from functools import partial
 from itertools import chain, compress
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple
+from unicodedata import unidata_version
 
 import msgspec
 import numpy as np
@@ -71,6 +72,8 @@ _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
 _FILE_VERSION: Final = 2
 """A copy's version is this plus the revision of its analyzer. All have the same layout."""
+_UNICODE_FILE: Final = "unicode"
+"""Has the version of Unicode that split and folded a copy's words. Copies before 0.9.0 lack it."""
 _FRAME_ROWS: Final = 4096
 _FRAME_CHARACTERS: Final = 1 << 20
 """A frame of a saved copy ends at either size. Only one is in memory at a time."""
@@ -97,6 +100,7 @@ class TextStructure:
         versions = range(1, _FILE_VERSION + self._analyzer.revision + 1)
         self._headers = [msgspec.msgpack.encode([it, name, self._properties]) for it in versions]
         """Those of its saved copies in each release. The last one is current."""
+        self._unicode_version = unidata_version
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
         self._lock = threading.Lock()  # Guards changes to what follows.
@@ -361,6 +365,7 @@ class TextStructure:
 
     def save(self, folder: Path) -> None:
         entries = self._entries.copy()
+        (folder / _UNICODE_FILE).write_text(self._unicode_version)
         with (folder / _FILE).open("wb") as file:
             file.write(self._header)
             for part in _frames(entries):
@@ -374,12 +379,19 @@ class TextStructure:
                 if (header := file.read(len(self._headers[-1]))) not in self._headers:
                     raise ValueError("The saved full-text index has another format or definition.")
                 self._analyze_as(header)
+                self._unicode_version = _unicode_version_in(folder)
+                self.is_stale |= self._unicode_version != unidata_version
                 size = (folder / _FILE).stat().st_size
                 while (row := len(self._entries)) < row_count:
                     frame = file.read(min(int.from_bytes(file.read(8), "big"), size))
                     self.add(row, decoder.decode(frame)[: row_count - row])
         except (OSError, msgspec.DecodeError) as error:
             raise ValueError(f"The saved full-text index is unusable: {error}") from error
+
+
+def _unicode_version_in(folder: Path) -> str:
+    path = folder / _UNICODE_FILE
+    return path.read_text() if path.exists() else "unknown"
 
 
 def _packed(value: Value, analyzer: Analyzer) -> str:

@@ -2,6 +2,7 @@
 
 import random
 import tracemalloc
+import unicodedata
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
@@ -231,12 +232,30 @@ def test_a_copy_with_an_earlier_analysis_answers_but_is_stale(
 ):
     frame = msgspec.msgpack.encode([[" paris ", ""], None, [" lyon ", " lyon "]])
     header = msgspec.msgpack.encode([version, analyzer, ["a", "b"]])
+    (tmp_path / "unicode").write_text(unicodedata.unidata_version)
     (tmp_path / "entries").write_bytes(header + len(frame).to_bytes(8, "big") + frame)
     (structure := new(analyzer)).load(tmp_path, 3)
     structure.add(3, [structure.entry_of({"a": "Lyon"})])
     structure.maintain()
     assert structure.is_stale == is_stale
     assert sorted(scores(structure, "lyon", np.arange(4) != 1)) == [2, 3]
+
+
+@pytest.mark.parametrize("version", [None, "14.0.0"])
+def test_a_copy_of_another_unicode_version_answers_and_stays_stale(tmp_path, version):
+    (structure := new()).add(0, [structure.entry_of({"a": "Lyon"})])
+    structure.save(tmp_path)
+    (current := new()).load(tmp_path, 1)
+    assert not current.is_stale
+    (tmp_path / "unicode").unlink()
+    if version:
+        (tmp_path / "unicode").write_text(version)
+    for _ in range(2):
+        (old := new()).load(tmp_path, 1)
+        assert old.is_stale
+        assert not old.is_reduced
+        assert list(scores(old, "lyon", np.ones(1, bool))) == [0]
+        old.save(tmp_path)
 
 
 def test_a_copy_of_a_later_release_is_refused(tmp_path, monkeypatch):
