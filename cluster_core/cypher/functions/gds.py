@@ -10,6 +10,7 @@ from operator import mul
 from types import NoneType
 from typing import Final
 
+from cluster_core.common.floats import plain_sum
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.declaration import items_of
 from cluster_core.cypher.functions.signatures import Function
@@ -25,11 +26,11 @@ _Vector = list[float]
 
 def _cosine(one: _Vector, other: _Vector) -> float:
     lengths = math.hypot(*one) * math.hypot(*other)
-    return sum(map(mul, one, other)) / lengths if lengths else 0.0
+    return plain_sum(map(mul, one, other)) / lengths if lengths else 0.0
 
 
 def _pearson(one: _Vector, other: _Vector) -> float:
-    means = sum(one) / len(one), sum(other) / len(other)
+    means = plain_sum(one) / len(one), plain_sum(other) / len(other)
     return _cosine([item - means[0] for item in one], [item - means[1] for item in other])
 
 

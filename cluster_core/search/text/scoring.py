@@ -17,6 +17,7 @@ from math import inf
 from operator import add
 from typing import Final
 
+from cluster_core.common.floats import plain_sum
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
 from cluster_core.search.text.fuzzy import similar_words
 from cluster_core.search.text.query import (
@@ -94,7 +95,7 @@ class _Scorer:
             field = node.terms[0].field
             texts = (entry[field] for entry in self._entries)
             frequencies = [_phrase_frequency(node, text, self._spend) for text in texts]
-            weight = sum(self._weights.idfs[term] for term in node.terms)
+            weight = plain_sum(self._weights.idfs[term] for term in node.terms)
             return self._bm25(field, frequencies, boost * weight)
         return [boost * it for it in self._matches(node)]
 

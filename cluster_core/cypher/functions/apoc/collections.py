@@ -7,13 +7,13 @@ operation with a null list returns the other list as it is.
 from __future__ import annotations
 
 import math
-import operator
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
-from functools import partial, reduce
+from functools import partial
 from itertools import accumulate, chain, dropwhile, groupby, repeat
 from typing import Final
 
+from cluster_core.common.floats import plain_sum
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
@@ -115,8 +115,7 @@ def _frequency_map(meter: Meter, items: _List | None) -> dict[str, int]:
 
 
 def _sum(items: _List) -> float | None:
-    """Adds from left to right, like Java. Python's ``sum`` rounds differently since 3.12."""
-    return reduce(operator.add, items_of(items, int, float), 0.0) if items else None
+    return plain_sum(items_of(items, int, float)) if items else None
 
 
 def _running_total(items: _List) -> _List | None:

@@ -627,6 +627,12 @@ async def test_the_plain_functions(server):
     assert sorted(listed) == [["function"], ["procedure"]]
 
 
+async def test_similarities_add_from_left_to_right(server):
+    statement = """WITH [0.1, 0.2, 0.3] AS v
+        RETURN gds.similarity.cosine(v, [1, 1, 1]), gds.similarity.pearson(v, [1, 2, 4])"""
+    assert await rows_of(server, statement) == [[0.9258200997725516, 0.9819805060619653]]
+
+
 async def test_graphs_are_refused_beyond_their_share_of_memory():
     limits = LimitConfig(cypher_memory_bytes_max=1 << 20)
     project = "RETURN gds.graph.project($name, 1, 2, {sourceNodeProperties: {v: range(1, 20000)}})"
