@@ -1,7 +1,5 @@
 """``load_graph``: the bulk import where possible, and the client's two methods elsewhere."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The conversion methods of results, and the layout of nodes and edges as columns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final, TypeAlias

@@ -1,7 +1,5 @@
 """Lazy query results, with iteration and pagination."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from typing import Any, Final, Protocol
 

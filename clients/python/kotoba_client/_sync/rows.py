@@ -2,8 +2,6 @@
 
 """Lazy query results, with iteration and pagination."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Protocol
 
