@@ -1,6 +1,7 @@
 # Every target sets up what it needs in .venv by itself: Python 3.14 and make are enough.
 
 PYTHON ?= python3.14
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))'
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
@@ -105,9 +106,10 @@ help:
 
 # An environment of an older Python is replaced.
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' || \
+	@$(PYTHON) $(IS_SUPPORTED) || \
 	  { echo "Python 3.14 is needed; run make PYTHON=/path/to/python3.14" >&2; exit 2; }
-	@test -d $(VENV)/lib/python3.14 || $(PYTHON) -m venv --clear $(VENV)
+	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python $(IS_SUPPORTED) || $(PYTHON) -m venv --clear $(VENV)
 	@echo "setting up $(VENV) (once; takes a minute)"
 	@$(PIP) install --quiet --disable-pip-version-check -c constraints.txt --upgrade pip
 	@$(PIP) $(PINNED) --group dev -e .
