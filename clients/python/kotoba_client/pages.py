@@ -1,7 +1,5 @@
 """Pagination: one page of a query result."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kotoba_client.models import Statistics

@@ -4,8 +4,6 @@ Nodes are numbered in the order of their ids. An undirected relationship is stor
 value is NaN or the smallest integer, as in GDS, and such values pad lists to one length.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
