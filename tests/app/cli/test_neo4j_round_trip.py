@@ -6,7 +6,7 @@ import shlex
 import subprocess
 from collections import Counter
 from contextlib import closing
-from zoneinfo import available_timezones
+from importlib.resources import files
 
 import pytest
 from neo4j import GraphDatabase
@@ -252,13 +252,14 @@ RETURN at.timezone AS zone, at.epochSeconds AS instant, keys(n) + keys(r) ORDER 
 @pytest.mark.parametrize("format_", ["cypher", "neo4j-admin"])
 def test_neo4j_takes_every_zone_and_the_indexes_that_fit(tools, tmp_path, capsys, format_):
     home, target = tmp_path / "neo4j", tmp_path / "graph"
+    zones = set(files("tzdata").joinpath("zones").read_text().split())
     fitting, oversized = ({f"{n}{i}" for i in range(len(LONGEST_TEXTS))} for n in ("fit", "over"))
     with (
         closing(Servers()) as servers,
         servers.database() as database,
         GraphDatabase.driver(database.bolt_url) as driver,
     ):
-        driver.execute_query(STORE_MEETINGS, zones=sorted(available_timezones() - _UNKNOWN_ZONES))
+        driver.execute_query(STORE_MEETINGS, zones=sorted(zones - _UNKNOWN_ZONES))
         meetings = [row.values() for row in driver.execute_query(MEETINGS).records]
         for i, (definition, other, longest) in enumerate(LONGEST_TEXTS):
             for name, length in ((f"fit{i}", longest), (f"over{i}", longest + 1)):
