@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import os
+import re
 from typing import Any, Final
+from urllib.parse import unquote
 
 import schemathesis
 from schemathesis.core.failures import Failure
 from schemathesis.core.transport import Response
+
+from cluster_core.catalog.database_table import NAME_PATTERN
 
 OWN_KEY_ID: Final = os.environ.get("KOTOBA_KEY_ID")
 
@@ -137,6 +141,8 @@ def _is_wrong_refusal(case: schemathesis.Case[Any], problem: dict[str, Any]) -> 
         return False
     if _is_too_late(case, problem["detail"]):
         return False
+    if _cannot_name_a_new_database(case, problem["detail"]):
+        return False
     if _route(case) == "/v1/search" and _is_refused_by_the_index(problem):
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
@@ -148,6 +154,15 @@ def _is_too_late(case: schemathesis.Case[Any], detail: str) -> bool:
     if _route(case) == "/v1/restore/insist":
         return detail.startswith("the state of the restore is ")
     return detail == "this transaction has ended"
+
+
+def _cannot_name_a_new_database(case: schemathesis.Case[Any], detail: str) -> bool:
+    """A restore creates a missing database, but the path's schema also allows names of aliases."""
+    return (
+        case.path == "/v1/databases/{database}/restore"
+        and not re.fullmatch(NAME_PATTERN, unquote(str(case.path_parameters["database"])))
+        and detail.startswith("the name of a database must be 3 to 63 ")
+    )
 
 
 def _is_anonymous_discovery(response: Response) -> bool:
