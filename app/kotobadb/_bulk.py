@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.scheduling.shielding import shielded
 from kotoba_client import KotobaError, LoadResult
 from kotoba_client.row_batches import Batch, End, batches_of, comparable
 from kotoba_client.values import to_json
@@ -107,7 +108,7 @@ async def _uncancelled[T](request: Awaitable[T]) -> T:
     """Delay a cancellation until the request has ended, so that none outlives the load."""
     task = asyncio.ensure_future(request)
     try:
-        return await asyncio.shield(task)
+        return await shielded(task)
     finally:
         await asyncio.gather(task, return_exceptions=True)
 

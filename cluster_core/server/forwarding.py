@@ -25,6 +25,7 @@ from typing import Final, NamedTuple, Protocol
 import msgspec
 
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.errors import (
@@ -177,6 +178,6 @@ class Forwarding:
 
         # The loss of the entry server must not interrupt a commit. It makes ``read`` fail instead.
         responding = spawn(self.local.respond(head.data, read, write), self._responding)
-        if (response := await asyncio.shield(responding)) is None:
+        if (response := await shielded(responding)) is None:
             raise OutcomeUnknown("a part of the forwarded request or response was lost")
         return _Reply(*response)

@@ -38,6 +38,7 @@ from cluster_core.common.reports.usage import ClusterUsage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.common.security.randomness import ServerRandom
 from cluster_core.common.types import NodeId, NodeName, Timestamp, name_of
@@ -407,7 +408,7 @@ class Lifecycle:
         if node is not None:
             self._transport.set_peers({})
             self._ending = spawn(node.stop())
-            await asyncio.shield(self._ending)
+            await shielded(self._ending)
             self._first_number = node.rpc.last_request
             self._latest = node.clock.latest
 

@@ -21,6 +21,7 @@ from copy import copy
 from pathlib import Path
 from typing import Final, Protocol
 
+from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.storage.database_folders import database_folder, databases_in
 from cluster_core.storage.reserve import free_bytes
 from cluster_core.storage.sidecar import read_sidecar, write_sidecar
@@ -168,7 +169,7 @@ class DiskFolder(Folder):
         return await asyncio.get_running_loop().run_in_executor(self._readers, work)
 
     async def writing[T](self, work: Callable[[], T]) -> T:
-        return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._writer, work))
+        return await shielded(asyncio.get_running_loop().run_in_executor(self._writer, work))
 
     def create(self, name: str) -> File:
         self._root.mkdir(0o700, exist_ok=True)

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
-from functools import partial
 from typing import Annotated, Any, Final
 
 from msgspec import Meta
+
+from cluster_core.common.scheduling.shielding import shielded
 
 __all__ = [
     "Alarm",
@@ -125,16 +126,8 @@ class Expiry:
         return future
 
     def watch_shared[T](self, shared: asyncio.Future[T], deadline: float) -> asyncio.Future[T]:
-        """Like :meth:`watch`, but neither expiry nor cancellation affects ``shared``.
-
-        ``asyncio.shield`` would raise if its outer future expired in the turn in which the inner
-        one completed.
-        """
-        if shared.done():
-            return shared
-        own: asyncio.Future[T] = shared.get_loop().create_future()
-        shared.add_done_callback(partial(_copy_outcome, own))
-        return self.watch(own, deadline)
+        """Like :meth:`watch`, but neither expiry nor cancellation affects ``shared``."""
+        return shared if shared.done() else self.watch(shielded(shared), deadline)
 
     def _look(self) -> None:
         moment = asyncio.get_running_loop().time()
@@ -146,17 +139,6 @@ class Expiry:
                 future.set_exception(self._late())
             else:
                 self.watch(future, deadline)
-
-
-def _copy_outcome[T](target: asyncio.Future[T], source: asyncio.Future[T]) -> None:
-    if target.done():
-        return
-    if source.cancelled():
-        target.cancel()
-    elif (error := source.exception()) is not None:
-        target.set_exception(error)
-    else:
-        target.set_result(source.result())
 
 
 EXPIRY_S: Final = 0.01

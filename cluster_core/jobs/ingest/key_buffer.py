@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.common.types import GroupId
 from cluster_core.replication.waiters import ignore_outcome
 
@@ -86,7 +87,7 @@ class KeyBuffer[Run, Result]:
         entry.added_at = asyncio.get_running_loop().time()
         if not lingers or entry.pages >= PAGES_GATHERED or entry.size >= self._bytes_max:
             entry.due.set()
-        return asyncio.shield(entry.applied)
+        return shielded(entry.applied)
 
     async def _propose(self, group: GroupId, turn: int, entry: _Entry[Run, Result]) -> Result:
         seen = 0

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Timestamp
@@ -128,7 +129,7 @@ class Batches:
         )
         task = self._running[batch] = spawn(self._run_batch(batch, work, rows, retry_s))
         self._restart_timeout()
-        return asyncio.shield(task)
+        return shielded(task)
 
     def _restart_timeout(self) -> None:
         deadline = in_ms(self._timeout_ms)
