@@ -159,6 +159,8 @@ class LocalIndex:
         self._historic_task: asyncio.Task[KotobaError | None] | None = None
         self._replacement: asyncio.Task[KotobaError | None] | None = None
         self._outdated_at: float | None = None
+        self._catch_up_until = 0.0
+        """When the renewal that has been built takes over, or 0."""
         self._held: frozenset[Partition] | None = None
         """The partitions of the latest content, or of the latest attempt to build it."""
         self._blank: Structure[Any, Any] | None = None
@@ -325,6 +327,12 @@ class LocalIndex:
             if self.is_outdated or self._needs_renewal():
                 self._replacement = self._start(self._reach(None, point))
 
+    async def finish_renewal(self, patience_s: float) -> None:
+        """Let a built renewal take over now, or a server that runs briefly would never save it."""
+        if self._catch_up_until and self._replacement is not None:
+            self._catch_up_until = 0.0
+            await asyncio.wait([self._replacement], timeout=max(patience_s, 0))
+
     async def blank(self) -> Structure[Any, Any]:
         """Return an empty structure, which parses queries and searches extra entries."""
         self._blank = self._blank or await self._structure()
@@ -390,16 +398,19 @@ class LocalIndex:
     async def _catch_up(self, content: Content) -> None:
         """Advance a renewal beside the content that serves, for as long as ended rows are kept."""
         now = asyncio.get_running_loop().time
-        until = now() + RETAINED_MS / 1000
+        self._catch_up_until = now() + RETAINED_MS / 1000
         self._unfinished.append(content)
         try:
-            while self.current and self.current.held == content.held and now() < until:
+            while (
+                self.current and self.current.held == content.held and now() < self._catch_up_until
+            ):
                 await asyncio.sleep(CATCH_UP_EVERY_S)
                 with suppress(KotobaError):  # the next round or a search reads these changes
                     if (point := await self._feed.now()).timestamp > content.rows.watermark:
                         await self._advance(content, point)
                 await self._drain(content)
         finally:
+            self._catch_up_until = 0.0
             self._unfinished.remove(content)
 
     async def _drain(self, content: Content) -> None:

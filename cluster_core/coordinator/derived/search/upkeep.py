@@ -63,6 +63,8 @@ class Upkeep:
     async def save_for_stop(self, point: ReadPoint | None, deadline: float) -> None:
         """Save the index with its backlog. A build or load that is still running is given up."""
         index, saved = self._index, self._resources.saved
+        if point is not None:
+            await index.finish_renewal((deadline - self._now()) / 4)
         if saved is None or (content := index.valid()) is None:
             return
         if point is not None and point.timestamp > content.rows.watermark:

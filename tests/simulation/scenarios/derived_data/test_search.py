@@ -193,6 +193,29 @@ def test_a_renewal_catches_up_and_serves_recent_snapshots_when_it_takes_over():
     play_searched(scenario, 0, nodes=1)
 
 
+def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
+    french = ANALYZERS["french"]
+
+    async def scenario(world):
+        (node,) = world.nodes
+        await settle(world, AT_HOME_S)
+        await cypher(node, "CREATE (:Doc {text: 'Hôtel'})")
+        options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
+        await cypher(node, f"{INDEXES['words']} {options}")
+        await asyncio.sleep(SAVED_S)
+        monkeypatch.setitem(ANALYZERS, "french", french)
+        monkeypatch.setattr(local_index, "RETAINED_MS", 600_000)
+        for rows in [[0]], [[1]]:
+            await node.stop()
+            await restart(world, node)
+            assert (await cypher(node, WORDS, **given(word="hotel"))).rows == rows
+            await asyncio.sleep(local_index.REPLACE_AFTER_S + SAVED_S)
+        assert builds(node) == 0
+
+    monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
+    play_searched(scenario, 0, nodes=1)
+
+
 def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch):
     french = ANALYZERS["french"]
 
