@@ -108,8 +108,8 @@ help:
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
 	@$(PYTHON) $(IS_SUPPORTED) || \
 	  { echo "Python 3.14 is needed; run make PYTHON=/path/to/python3.14" >&2; exit 2; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(BIN)/python $(IS_SUPPORTED) || $(PYTHON) -m venv --clear $(VENV)
+	@test -e $(VENV)/pyvenv.cfg || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python $(IS_SUPPORTED) 2>/dev/null || $(PYTHON) -m venv --clear $(VENV)
 	@echo "setting up $(VENV) (once; takes a minute)"
 	@$(PIP) install --quiet --disable-pip-version-check -c constraints.txt --upgrade pip
 	@$(PIP) $(PINNED) --group dev -e .
