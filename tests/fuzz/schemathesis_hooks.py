@@ -152,7 +152,8 @@ def _is_wrong_refusal(case: schemathesis.Case[Any], problem: dict[str, Any]) -> 
 def _is_too_late(case: schemathesis.Case[Any], detail: str) -> bool:
     """It is a second commit, feeds a load that was given up, or forces a restore needlessly."""
     if _route(case).startswith("/v1/loads/"):
-        return detail == "this bulk load accepts no more data: it is given_up"
+        state = detail.removeprefix("this bulk load accepts no more data: it is ")
+        return state in ("emptying", "given_up")
     if _route(case) == "/v1/restore/insist":
         return detail.startswith("the state of the restore is ")
     return detail == "this transaction has ended"
