@@ -193,16 +193,21 @@ def test_a_renewal_catches_up_and_serves_recent_snapshots_when_it_takes_over():
     play_searched(scenario, 0, nodes=1)
 
 
+async def with_a_saved_french_index(world):
+    (node,) = world.nodes
+    await settle(world, AT_HOME_S)
+    await cypher(node, "CREATE (:Doc {text: 'Hôtel'})")
+    options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
+    await cypher(node, f"{INDEXES['words']} {options}")
+    await asyncio.sleep(SAVED_S)
+    return node
+
+
 def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
     french = ANALYZERS["french"]
 
     async def scenario(world):
-        (node,) = world.nodes
-        await settle(world, AT_HOME_S)
-        await cypher(node, "CREATE (:Doc {text: 'Hôtel'})")
-        options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
-        await cypher(node, f"{INDEXES['words']} {options}")
-        await asyncio.sleep(SAVED_S)
+        node = await with_a_saved_french_index(world)
         monkeypatch.setitem(ANALYZERS, "french", french)
         monkeypatch.setattr(local_index, "RETAINED_MS", 600_000)
         for rows in [[0]], [[1]]:
@@ -223,12 +228,7 @@ def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch
         return [(await cypher(node, WORDS, **given(word=it))).rows for it in ("hôtel", "hotel")]
 
     async def scenario(world):
-        (node,) = world.nodes
-        await settle(world, AT_HOME_S)
-        await cypher(node, "CREATE (:Doc {text: 'Hôtel'})")
-        options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
-        await cypher(node, f"{INDEXES['words']} {options}")
-        await asyncio.sleep(SAVED_S)
+        node = await with_a_saved_french_index(world)
         monkeypatch.setitem(ANALYZERS, "french", french)
         with held(LocalIndex, "_built") as calls:
             for count in (1, 2):  # a restart in between does not end the renewal
