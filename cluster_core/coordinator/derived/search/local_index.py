@@ -159,8 +159,8 @@ class LocalIndex:
         self._historic_task: asyncio.Task[KotobaError | None] | None = None
         self._replacement: asyncio.Task[KotobaError | None] | None = None
         self._outdated_at: float | None = None
-        self._catch_up_until = 0.0
-        """When the renewal that has been built takes over, or 0."""
+        self._takeover: asyncio.Event | None = None
+        """Exists while a built renewal catches up. Setting it makes that take over early."""
         self._held: frozenset[Partition] | None = None
         """The partitions of the latest content, or of the latest attempt to build it."""
         self._blank: Structure[Any, Any] | None = None
@@ -329,8 +329,8 @@ class LocalIndex:
 
     async def finish_renewal(self, patience_s: float) -> None:
         """Let a built renewal take over now, or a server that runs briefly would never save it."""
-        if self._catch_up_until and self._replacement is not None:
-            self._catch_up_until = 0.0
+        if self._takeover is not None and self._replacement is not None:
+            self._takeover.set()
             await asyncio.wait([self._replacement], timeout=max(patience_s, 0))
 
     async def blank(self) -> Structure[Any, Any]:
@@ -398,19 +398,21 @@ class LocalIndex:
     async def _catch_up(self, content: Content) -> None:
         """Advance a renewal beside the content that serves, for as long as ended rows are kept."""
         now = asyncio.get_running_loop().time
-        self._catch_up_until = now() + RETAINED_MS / 1000
+        until = now() + RETAINED_MS / 1000
+        takeover = self._takeover = asyncio.Event()
         self._unfinished.append(content)
         try:
-            while (
-                self.current and self.current.held == content.held and now() < self._catch_up_until
-            ):
-                await asyncio.sleep(CATCH_UP_EVERY_S)
+            while self.current and self.current.held == content.held and now() < until:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(takeover.wait(), CATCH_UP_EVERY_S)
                 with suppress(KotobaError):  # the next round or a search reads these changes
                     if (point := await self._feed.now()).timestamp > content.rows.watermark:
                         await self._advance(content, point)
                 await self._drain(content)
+                if takeover.is_set():
+                    break
         finally:
-            self._catch_up_until = 0.0
+            self._takeover = None
             self._unfinished.remove(content)
 
     async def _drain(self, content: Content) -> None:

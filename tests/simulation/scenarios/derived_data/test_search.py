@@ -221,6 +221,26 @@ def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
     play_searched(scenario, 0, nodes=1)
 
 
+def test_a_stop_does_not_wait_for_the_next_round_of_each_renewal(monkeypatch):
+    async def scenario(world):
+        (node,) = await indexed(world)
+        for number in range(10):
+            await cypher(node, f"CREATE FULLTEXT INDEX FOR (d:Doc) ON EACH [d.text{number}]")
+        await asyncio.sleep(SAVED_S)
+        monkeypatch.setattr(local_index, "RETAINED_MS", 600_000)
+        monkeypatch.setattr(local_index, "CATCH_UP_EVERY_S", 60)
+        before = builds(node)
+        for content in (renewed := contents(node)):
+            content.structure.is_stale = True
+        await world.until(lambda: builds(node) == before + len(renewed), 20, "the renewals")
+        now = asyncio.get_running_loop().time
+        began = now()
+        await node.stop()
+        assert now() - began < 1
+
+    play_searched(scenario, 0, nodes=1)
+
+
 def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch):
     french = ANALYZERS["french"]
 
