@@ -330,6 +330,7 @@ release: docs $(CLIENTS_READY)
 	$(WITH_NODE) $(PIP) wheel --quiet --disable-pip-version-check --build-constraint constraints.txt --no-deps --wheel-dir dist . ./clients/python
 	cd clients/typescript && $(WITH_NODE) npm pack --loglevel=error --pack-destination ../../dist
 	helm package helm --destination dist
+	cp LICENSE site
 	tar -czf dist/manual.tar.gz site
 	.ci/wheel-bom $(BIN)/python $(BOM)/bin/cyclonedx-py pyproject.toml dist/kotoba_db_cluster-*.whl
 	.ci/wheel-bom $(BIN)/python $(BOM)/bin/cyclonedx-py clients/python/pyproject.toml dist/kotoba_client-*.whl
