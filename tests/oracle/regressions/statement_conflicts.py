@@ -183,23 +183,6 @@ def _ends_a_double_miscount(suspect: Suspect) -> bool:
     )
 
 
-def _counts_removals_of_tied_rows(suspect: Suspect) -> bool:
-    """Tied rows run clause by clause, so they remove a property once. Only 0.6.0 orders them.
-
-    Example: ``MATCH (s) WITH collect(s) AS l UNWIND l AS a MATCH (a)-->(b) SET a.v = 0 SET b.v = 1
-    FOREACH (n IN [a, b] | REMOVE n.v)``. In Neo4j and 0.6.0, each row sets the property again, and
-    counts another removal. Following an unsorted list would let MARK store a random graph.
-    """
-    if suspect.release != "0.6.0" or not suspect.has("an unsorted list", r"SET .*REMOVE \w+\."):
-        return False
-    theirs = suspect.neo4j.answers[0].counters or {}
-    count = (suspect.reruns.on_last_release().answers[0].counters or {}).get(_ASSIGNED, 0)
-    expected = suspect.neo4j.graph, theirs | {_ASSIGNED: count}
-    return count < theirs.get(_ASSIGNED, 0) and all(
-        (run.graph, run.answers[0].counters) == expected for run in suspect.runs
-    )
-
-
 def _counts_only_undone_labels(outcome: Outcome) -> bool:
     counters = outcome.answers[0].counters or {}
     added = counters.get("labels-added")
@@ -216,7 +199,6 @@ _CONFLICTS: Final[dict[str, tuple[tuple[str, ...], Callable[[Suspect], bool]]]] 
     "undone labels in dynamic Cypher": (("counters",), _counts_inside_dynamic_cypher),
     "an undone creation in iterate": (("counters",), _counts_as_the_last_release),
     "two miscounts that cancel out": (("counters",), _ends_a_double_miscount),
-    "removals of tied rows": (("counters",), _counts_removals_of_tied_rows),
 }
 """Each with the aspects that it covers."""
 

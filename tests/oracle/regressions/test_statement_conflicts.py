@@ -20,11 +20,11 @@ def stored(node, **answer):
     return Outcome([Answer(**answer)], [[node]], [])
 
 
-def is_excused(case, neo4j, subject, *, last=None, ordered=(), release="0.5.0"):
-    """``release`` agrees with Neo4j. ``ordered`` has the subject's outcomes without ties."""
+def is_excused(case, neo4j, subject, *, last=None, ordered=()):
+    """0.5.0 agrees with Neo4j. ``ordered`` has the subject's outcomes without ties."""
     outcomes = cycle(ordered)
     reruns = Reruns(lambda: last, lambda _: next(outcomes), lambda: last)
-    found = judge(case, release, neo4j, reruns, [neo4j], subject)
+    found = judge(case, "0.5.0", neo4j, reruns, [neo4j], subject)
     (verdict,) = {deviation.kind.startswith(CONFLICT) for deviation in found}
     return verdict
 
@@ -97,22 +97,3 @@ def test_events_are_replayed_in_the_order_of_their_rows(clauses, expected):
     events = [{"time": 1}, {"time": 2}]
     statement = Statement(f"UNWIND $events AS e {clauses}", {"events": events})
     assert [event["time"] for event in in_row_order(statement)] == expected
-
-
-@pytest.mark.parametrize(
-    ("topic", "release", "last", "subject", "expected"),
-    [
-        ("an unsorted list", "0.6.0", 3, 3, True),
-        ("an unsorted list", "0.6.0", 3, 2, False),
-        ("an unsorted list", "0.6.0", 5, 5, False),
-        ("an unsorted list", "0.7.0", 3, 3, False),
-        ("a sorted list", "0.6.0", 3, 3, False),
-    ],
-)
-def test_tied_rows_must_count_removals_as_the_last_release(topic, release, last, subject, expected):
-    def counted(count):
-        return stored("n", counters={"properties-set": count})
-
-    case = single("UNWIND xs AS x SET x.state = 0 REMOVE y.state", topic=topic)
-    runs = [counted(subject)]
-    assert is_excused(case, counted(4), runs, last=counted(last), release=release) == expected
