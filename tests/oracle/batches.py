@@ -10,14 +10,13 @@ which reads one row ahead, and a creation between writes, which often gets an ``
 from __future__ import annotations
 
 import random
-import re
 from collections.abc import Iterator
 from typing import Any, Final
 
 from tests.oracle.cases import Case, Graph, Statement
 from tests.oracle.templates import chosen, lines
 
-__all__ = ["cases", "in_row_order"]
+__all__ = ["cases"]
 
 _BATCHES_PER_TEXT: Final = 2
 _ITEMS: Final = 3
@@ -86,13 +85,6 @@ def cases(chance: random.Random) -> Iterator[Case]:
         for _ in range(_BATCHES_PER_TEXT):
             events = [_event(chance, time) for time in range(1, chance.randint(4, 9))]
             yield Case((Statement(text, {"events": events}),), _GRAPH)
-
-
-def in_row_order(statement: Statement) -> list[dict[str, Any]]:
-    """Return the statement's events in the order in which they reach its first change."""
-    events = statement.parameters["events"]
-    start, *_ = re.split(r"\b(?:SET|REMOVE)\b", statement.text)
-    return events[::-1] if "ORDER BY e.time DESC" in start else events
 
 
 def _write(chance: random.Random, changes: list[str], depth: int, *, in_loop: bool = False) -> str:

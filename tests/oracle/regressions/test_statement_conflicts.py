@@ -7,7 +7,6 @@ from itertools import cycle
 import pytest
 
 from tests.oracle.answers import Answer
-from tests.oracle.batches import in_row_order
 from tests.oracle.cases import Case, Statement, single
 from tests.oracle.database import Outcome
 from tests.oracle.regressions.confirmation import CONFLICT
@@ -83,17 +82,3 @@ def test_a_lower_count_must_be_that_of_one_event_after_the_other(by_event, subje
 
     case = single("UNWIND $events AS e REMOVE y.seen SET x += e.fields")
     assert is_excused(case, counted(4), [counted(subject)], last=counted(by_event)) == expected
-
-
-@pytest.mark.parametrize(
-    ("clauses", "expected"),
-    [
-        ("WITH * ORDER BY e.time DESC SET x.seen = 1", [2, 1]),
-        ("WITH * ORDER BY e.time SET x.seen = 1", [1, 2]),
-        ("REMOVE y.seen WITH * ORDER BY e.time DESC SET x.seen = 1", [1, 2]),
-    ],
-)
-def test_events_are_replayed_in_the_order_of_their_rows(clauses, expected):
-    events = [{"time": 1}, {"time": 2}]
-    statement = Statement(f"UNWIND $events AS e {clauses}", {"events": events})
-    assert [event["time"] for event in in_row_order(statement)] == expected

@@ -18,7 +18,6 @@ import httpx
 
 from benchmarks.harness.usage import cpu_s
 from benchmarks.neo4j_server import LTS
-from tests.oracle.batches import in_row_order
 from tests.oracle.cases import Case
 from tests.oracle.database import Database, Outcome, connected
 from tests.oracle.isolation_tester import IsolationTester, isolation_tester
@@ -177,7 +176,7 @@ def _run_with_text(runs_of: Callable[[Case], Iterator[Outcome]], case: Case, tex
 
 def _run_by_event(runs_of: Callable[[Case], Iterator[Outcome]], case: Case) -> Outcome:
     (statement,) = case.statements
-    each = [statement.parameters | {"events": [event]} for event in in_row_order(statement)]
+    each = [statement.parameters | {"events": [event]} for event in statement.parameters["events"]]
     statements = tuple(statement._replace(parameters=parameters) for parameters in each)
     return next(runs_of(case._replace(statements=statements)))
 
