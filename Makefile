@@ -209,7 +209,7 @@ test-unpinned: $(CLIENTS_READY) $(DASHBOARD)
 	rm -rf .venv/unpinned
 	@$(MAKE) --no-print-directory test VENV=.venv/unpinned PINS=
 
-# Extras raise some bounds, so they come last. The driver 6.0 works, but calls a function that Python 3.14 deprecates.
+# Extras raise some bounds, so they come last.
 test-lowest: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	rm -rf $(LOWEST)
 	$(BIN)/python -m tests.lowest_versions > $(LOWEST).txt
@@ -218,8 +218,7 @@ test-lowest: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(LOWEST_PYTEST) -m slow $(LIBRARY_TESTS)
 	$(BIN)/python -m tests.lowest_versions neo4j telemetry > $(LOWEST).txt
 	$(LOWEST)/bin/python -m pip install --quiet --disable-pip-version-check -r $(LOWEST).txt
-	$(LOWEST_PYTEST) $(TELEMETRY_TESTS) tests/app/importer/test_bolt_source.py tests/app/cli/test_bolt_import.py \
-	  -W "ignore:'asyncio.iscoroutinefunction' is deprecated:DeprecationWarning"
+	$(LOWEST_PYTEST) $(TELEMETRY_TESTS) tests/app/importer/test_bolt_source.py tests/app/cli/test_bolt_import.py
 
 test-beside: $(READY)
 	@$(PIP) $(PINNED) --group resolver
