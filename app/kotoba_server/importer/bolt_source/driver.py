@@ -30,5 +30,5 @@ def import_driver() -> None:
 
 def unusable_driver() -> CommandFailed:
     """Return the error for a driver that is missing, or of an unsupported version."""
-    why = "--from needs Neo4j's driver, version 6.4 or a later 6"
+    why = "--from needs Neo4j's driver, version 6.1 or later"
     return CommandFailed(f"{why}: pip install 'kotoba-db-cluster[neo4j]'", exit_code=2)
