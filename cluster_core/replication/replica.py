@@ -368,7 +368,7 @@ class Replica:
     def queued(self) -> int:
         return len(self._proposals)
 
-    # Reading.
+    # Waiting until a read is safe.
 
     def read_barrier(self) -> asyncio.Future[int]:
         """ReadIndex (dissertation §6.4): the index that a linearizable read must have applied.
@@ -446,6 +446,8 @@ class Replica:
         evaluation = self.evaluation
         return self.reached_while_leading(0 if evaluation is None else evaluation.read_floor)
 
+    # Reading the applied state.
+
     @property
     def kept_since(self) -> Timestamp:
         """The oldest readable timestamp: the GC threshold, or the end of a restore."""
@@ -483,6 +485,8 @@ class Replica:
         prefix = keys.table_prefix(self.group, table)
         return [(key[len(prefix) :], value) for key, value in self.scan(table)]
 
+    # Durability of the local log.
+
     def durable(self, index: int) -> asyncio.Future[None]:
         """A future that completes when ``index`` is durable on the local disk."""
         return self._durable_waiters.wait(index)
@@ -492,6 +496,8 @@ class Replica:
         self.raft.persisted(index, term)
         if self._durable_waiters:
             self._durable_waiters.tell(None, up_to=index)
+
+    # Quiescence, and the lag of followers.
 
     @property
     def is_idle(self) -> bool:
@@ -705,6 +711,8 @@ class Replica:
     def _fail_durable_waiters(self) -> None:
         lost = OutcomeUnknown("leadership was lost before the write was safe")
         self._durable_waiters.fail(lost)
+
+    # Stopping.
 
     def close(self, error: KotobaError) -> None:
         """Stop the replica and fail all waiters. Pending proposals may still commit elsewhere."""
