@@ -73,7 +73,11 @@ class Supply(NamedTuple):
 
 
 class GraphPlanner:
-    """Plans one pattern with the access operators of the store."""
+    """Plans one pattern with the access operators of the store.
+
+    The subclass in ``cached_patterns.py`` emits those of the column cache. It overrides the methods
+    that choose an operator, which is why some of them only forward a call.
+    """
 
     def __init__(
         self,
@@ -213,12 +217,15 @@ class GraphPlanner:
         return slot in slots or slot in self.demand.minimized
 
     def _is_demanded(self, slot: int) -> bool:
+        """Return True if a later clause needs the slot, if only its least length."""
         return self._is_consumed(slot) or slot in self.demand.measured
 
     def _is_wanted(self, slot: int) -> bool:
+        """Like :meth:`_is_demanded`, but this pattern's own conditions count too."""
         return self._is_read(slot) or slot in self.demand.measured
 
     def _is_read(self, slot: int) -> bool:
+        """Like :meth:`_is_consumed`, but this pattern's own conditions count too."""
         return (
             self._is_consumed(slot)
             or slot in self.needed_by_links
@@ -642,6 +649,8 @@ class GraphPlanner:
         self.supply = self.supply._replace(as_set=as_set and not way.closes)
         name = "CountReach" if self.supply.as_set else "Reach"
         self._add(name, follow, partial(Reach, way, excludes_start, length, self.supply.as_set))
+
+    # Shortest paths
 
     def _shortest(self, follow: Follow) -> None:
         """Conditions on the path are part of the search, except the post-filters of a selector."""
