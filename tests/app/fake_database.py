@@ -165,7 +165,11 @@ class FakeTransaction:
 
 
 class FakeDatabase:
-    """``failure`` is raised by every call, ``entities`` are what Get finds, ``rows`` all else."""
+    """``entities`` are what Get finds, and ``rows`` all else.
+
+    ``failure`` is raised by every call that is recorded in ``calls``. ``failing`` fails operations
+    of a batch or transaction by their index, and ``cut_off`` makes ``identify`` unavailable.
+    """
 
     node_id = "node1"
 
