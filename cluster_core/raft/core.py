@@ -716,7 +716,8 @@ class Raft:
     def _on_vote(self, message: Vote) -> None:
         """Grant the vote if it is still free in that term and the candidate's log is up-to-date.
 
-        Learners respond too: the candidate may know of a promotion before the learner does.
+        A known leader of that term also uses up the vote. Learners respond too: the candidate may
+        know of a promotion before the learner does.
         """
         free = (
             self.vote == message.source

@@ -345,7 +345,7 @@ class Replica:
 
         The future gets the draft's timestamp once the entry is applied. It fails with NoLeader if
         another entry was committed in its place (certainly not executed), and with OutcomeUnknown
-        at ``deadline``, in event-loop time.
+        at ``deadline``, in event-loop time, or when the replica closes.
         """
         index, term = self.raft.propose(draft.encode())
         assert index == draft.index, "a draft is proposed in the turn that began it"
@@ -488,7 +488,10 @@ class Replica:
     # Durability of the local log.
 
     def durable(self, index: int) -> asyncio.Future[None]:
-        """A future that completes when ``index`` is durable on the local disk."""
+        """A future that completes when ``index`` is durable on the local disk.
+
+        It fails with OutcomeUnknown if leadership is lost or the replica closes.
+        """
         return self._durable_waiters.wait(index)
 
     def persisted(self, index: int, term: int) -> None:

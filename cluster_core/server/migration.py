@@ -145,6 +145,7 @@ def migrate(folder: Path) -> None:
         with _locked(folder):
             if needs_migration(folder) and not _is_switching(folder):  # again, under the lock
                 _build(folder)
+                # The commit point: from here on, the old release refuses the folder.
                 write_atomically(folder / "CURRENT", _SWITCHING, draft=folder / _WORK / "CURRENT")
             if _is_switching(folder):
                 _switch(folder)

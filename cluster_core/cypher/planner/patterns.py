@@ -211,21 +211,24 @@ class GraphPlanner:
             builder.deduplicate(live - self.unbound)
 
     def _is_consumed(self, slot: int) -> bool:
-        """Return True if a later clause needs more of the slot than its least length."""
+        """Return True if a later clause may need more of the slot than its least length.
+
+        If the demand names no slots, any reference in the statement counts.
+        """
         if (slots := self.demand.slots) is None:
             return self.builder.statement.uses[slot] > 0
         return slot in slots or slot in self.demand.minimized
 
     def _is_demanded(self, slot: int) -> bool:
-        """Return True if a later clause needs the slot, if only its least length."""
+        """Return True if a later clause may need the slot, if only its least length."""
         return self._is_consumed(slot) or slot in self.demand.measured
 
     def _is_wanted(self, slot: int) -> bool:
-        """Like :meth:`_is_demanded`, but this pattern's own conditions count too."""
+        """Like :meth:`_is_demanded`, but pending conditions and those of links count too."""
         return self._is_read(slot) or slot in self.demand.measured
 
     def _is_read(self, slot: int) -> bool:
-        """Like :meth:`_is_consumed`, but this pattern's own conditions count too."""
+        """Like :meth:`_is_consumed`, but pending conditions and those of links count too."""
         return (
             self._is_consumed(slot)
             or slot in self.needed_by_links
@@ -306,7 +309,11 @@ class GraphPlanner:
     # Access paths
 
     def _count_in_store(self) -> bool:
-        """Push the count of a single node or relationship pattern into the store, if possible."""
+        """Push the count of a single node or relationship pattern into the store, if possible.
+
+        No variable of the pattern may be needed later, and every condition must be a label or a
+        comparison that the scan can make.
+        """
         graph, links = self.pattern.graph, self.pattern.links
         if not self.demand.counted or any(map(self._is_demanded, graph.declares)) or self.paths:
             return False
@@ -684,6 +691,7 @@ class GraphPlanner:
 
 
 def _overlap(one: Link, other: Link) -> bool:
+    """Return True if both links could match one relationship, and Cypher forbids that."""
     if one.clause != other.clause or one.mode == "walk" or one.shortest or other.shortest:
         return False
     return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
@@ -702,6 +710,7 @@ def _has_simple_walks(body: Graph) -> bool:
 
 
 def _is_any_of_its_type(link: Link, graph: Graph) -> bool:
+    """Return True for one directed hop of at most one type, between two new nodes."""
     return (
         len(graph.nodes) == 2
         and link.left != link.right
