@@ -1,7 +1,5 @@
 """``python -m benchmarks NAME``: runs one benchmark of the catalog."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Final

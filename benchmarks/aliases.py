@@ -1,7 +1,5 @@
 """Aliases for the commands ``python -m benchmarks.MODULE``, which earlier manuals published."""
 
-from __future__ import annotations
-
 from importlib.abc import InspectLoader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from typing import Final

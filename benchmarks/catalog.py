@@ -4,8 +4,6 @@ The two that measure simulated servers live with the simulator, because tests im
 and its code must not depend on theirs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from typing import Final, NamedTuple

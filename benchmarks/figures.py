@@ -4,8 +4,6 @@ The page is the only list of commands: this runs each one that it quotes, sectio
 report goes to stdout as Markdown, and begins with what was measured, and on which machine.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

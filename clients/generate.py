@@ -4,8 +4,6 @@ It reads ``openapi/openapi.json``, and also copies that document's version to th
 ``generate.py <folder>`` only writes the types, to that folder, which the freshness test uses.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Only the names exported here and the errors in :mod:`cluster_core.errors` are pu
 else may change.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 

@@ -13,8 +13,6 @@ Without a transport it is a single-server database within this process. The meth
 ``cluster.database(name)`` has them for another.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -51,8 +51,6 @@ and over the wire, and ``error_from_fields`` is its inverse. Details for the ope
 paths, are ``private``: ``str(error)`` includes them for the log, and responses never do.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar, Self
 
 __all__ = [

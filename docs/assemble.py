@@ -4,8 +4,6 @@ Links are written for the repository, so those from and to such a page are trans
 has no source files, so a link to one becomes its path.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

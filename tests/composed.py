@@ -3,8 +3,6 @@
 Each server runs as in its container, with local ports and folders substituted.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

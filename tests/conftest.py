@@ -1,7 +1,5 @@
 """Pytest configuration and fixtures shared by all tests."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -8,8 +8,6 @@ stands for the rest of the output.
 ``sh`` blocks show no output: each of their commands must succeed, and the test checks the effect.
 """
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """Blocks a coroutine method until the test releases it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -3,8 +3,6 @@
 Arguments name extras. Where an extra has a higher bound for a library, that one counts.
 """
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from collections.abc import Iterable

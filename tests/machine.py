@@ -4,8 +4,6 @@ It has its own network and mount namespaces, which requires root. The documented
 to it, and its changes to ``/etc``, ``/opt`` and ``/var/lib`` are discarded at the end.
 """
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A real Neo4j server for tests of the full tier."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from benchmarks.neo4j_server import LTS, QUICK_START, Neo4jMissing, neo4j_server

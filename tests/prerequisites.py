@@ -5,8 +5,6 @@ variable ``WAIVE`` lists the prerequisites that may be missing, as in ``make tes
 Their tests are skipped instead. Any other skip is a failure (``conftest.py``).
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from typing import Final, NoReturn

@@ -1,7 +1,5 @@
 """Runs the servers of an earlier commit, from git's history and with today's dependencies."""
 
-from __future__ import annotations
-
 import io
 import shlex
 import subprocess

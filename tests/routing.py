@@ -1,7 +1,5 @@
 """Waits for the routing tables of a real cluster."""
 
-from __future__ import annotations
-
 from neo4j import GraphDatabase
 
 from kotoba_server.daemon.dev_cluster import LocalCluster

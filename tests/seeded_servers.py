@@ -5,8 +5,6 @@ fail by chance. Here they depend on the test or fixture that creates the entitie
 tests that the same xdist worker has run before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 ``KOTOBA_TEST_SEED`` is a number, by default 0, or ``now`` to explore with a seed from the clock.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Final

@@ -3,8 +3,6 @@
 ``python -m tests.selection BASE`` prints their paths, for the changes since the commit ``BASE``.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterable

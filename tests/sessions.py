@@ -1,7 +1,5 @@
 """Plays a document's console session, including the servers that it starts and kills."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Tests the Compose files and the Dockerfile without Docker: valid settings, working services."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

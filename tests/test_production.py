@@ -3,8 +3,6 @@
 Of that page, only the multi-core commands run here. ``tests/installed`` covers the installation.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

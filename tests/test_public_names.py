@@ -1,7 +1,5 @@
 """Tests that the public Python names exist, are typed and are imported lazily."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -9,8 +9,6 @@ These slow tests belong to the full tier:
 Only the marker applies to the cases of ``simulation/guarantees.py``, and a test forbids it there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Ways to wait that hold on a slow machine."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

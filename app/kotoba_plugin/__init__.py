@@ -4,8 +4,6 @@ The decorators only mark a function, so a unit test can call it like any other. 
 defaults and docstring give its signature in Cypher.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
 from dataclasses import dataclass, field
 from typing import Any, Protocol, overload

@@ -4,8 +4,6 @@ A program that embeds a server needs two names: :class:`HttpTransport` to reach 
 :func:`create_app` for the public API.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 

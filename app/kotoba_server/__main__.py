@@ -1,7 +1,5 @@
 """Entry point of ``python -m kotoba_server``, which is the same as ``kotoba-cluster``."""
 
-from __future__ import annotations
-
 from kotoba_server.cli import server
 
 server()

@@ -5,8 +5,6 @@ apply it batch by batch, each column keeps a *sample*: a few values that lead to
 all those seen so far. A batch is converted together with the sample, which is then sliced off.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice

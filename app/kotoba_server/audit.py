@@ -9,8 +9,6 @@ Every request that may have changed something has a line of its own. Refusals an
 rate-limited: a flood of them yields a few lines, then one that counts the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

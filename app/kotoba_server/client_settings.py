@@ -4,8 +4,6 @@ They are read without pydantic: importing it and building the models of
 :mod:`kotoba_server.settings` takes 0.2 s, longer than most commands run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Mapping

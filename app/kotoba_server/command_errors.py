@@ -1,7 +1,5 @@
 """Errors that end a command with one line on stderr."""
 
-from __future__ import annotations
-
 import sys
 
 __all__ = ["CommandFailed", "Misused", "warn"]

@@ -4,8 +4,6 @@ A program may have found them through ``sys.path``, which no child inherits. Fol
 program's own modules are withheld, since a file such as ``regex.py`` would shadow a library.
 """
 
-from __future__ import annotations
-
 import os
 import site
 import sys

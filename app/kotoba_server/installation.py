@@ -4,8 +4,6 @@ The distributions ``kotoba-db-cluster`` and ``kotoba-client`` both own that pack
 uninstalling the client also takes them from the server.
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 __all__ = ["missing_client"]

@@ -1,7 +1,5 @@
 """Structured logging to stderr, for the server and its libraries."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

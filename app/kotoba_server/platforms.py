@@ -1,7 +1,5 @@
 """What works on Windows: commands that talk to a server, but no server and no graph's folder."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 __all__ = ["is_posix", "needs_posix"]

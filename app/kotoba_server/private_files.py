@@ -1,7 +1,5 @@
 """File permissions: data files are accessible only to the user who runs the process."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

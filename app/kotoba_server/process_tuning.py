@@ -1,7 +1,5 @@
 """Interpreter settings for the processes of this package."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import sys

@@ -5,8 +5,6 @@ line logged for the request. It survives redirects and retries, because clients 
 request without one gets an id only when it fails, so that the fast path pays nothing for it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from secrets import token_hex

@@ -1,7 +1,5 @@
 """Request attributes for the audit log and the query log, in any protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Final

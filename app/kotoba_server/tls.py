@@ -15,8 +15,6 @@ No public authority issues such names, so a server may have a second, *client-fa
 It is chosen by the name that a client has dialled (SNI). Other clients still get the first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

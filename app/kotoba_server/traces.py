@@ -1,7 +1,5 @@
 """OpenTelemetry trace export, configured by the standard ``OTEL_*`` variables."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Callable

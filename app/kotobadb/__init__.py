@@ -11,8 +11,6 @@
 It is the real server, in a child process on loopback. See ``docs/use/folders.md``.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import warnings

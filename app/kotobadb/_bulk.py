@@ -4,8 +4,6 @@ The import only takes the rows that it can store. It leaves all others to ``load
 ``load_edges``, which thus decide and word every failure that needs a server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence

@@ -1,7 +1,5 @@
 """The client's connection to an open graph, which follows its server across crashes and forks."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

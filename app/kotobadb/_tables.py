@@ -1,7 +1,5 @@
 """The tables of ``load_graph``: from its arguments, or from a NetworkX graph."""
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Hashable, Mapping

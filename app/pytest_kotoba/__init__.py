@@ -8,6 +8,7 @@ when its standard input closes, and therefore with pytest, however that ends.
 Pytest loads this module in every run, so it imports nothing of the database.
 """
 
+# Public signatures name types that are imported lazily. `inspect.signature` would evaluate them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping

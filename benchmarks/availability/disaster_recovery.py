@@ -6,8 +6,6 @@ Each case gets a three-server cluster with a graph, and a client that writes con
 manual's commands run without delay, so the operator's reaction time is not included.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -5,8 +5,6 @@ sends a key lookup, a hop, a join and two searches in turn: first to idle server
 long as ``DETACH DELETE`` removes the hub's relationships. None of them concerns the hub.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator

@@ -8,8 +8,6 @@ A CPU probe runs beside the servers. The load is constant, so their CPU use, cou
 loops, stays level on a machine that slows down, and rises if the servers do more work.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 import time

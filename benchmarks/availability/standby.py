@@ -6,8 +6,6 @@ Both clusters run locally. The writes create vertices, singly or in batches, wit
 Idempotency-Key per request. A switchover or promotion is timed until a write succeeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

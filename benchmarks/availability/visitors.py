@@ -3,8 +3,6 @@
 A server must free whatever it kept for a connection, also if the client leaves in mid-transaction.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Command-line entry point and progress output shared by the benchmarks."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 

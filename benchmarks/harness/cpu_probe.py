@@ -4,8 +4,6 @@ Its CPU time rises when a core slows down, as a virtual core does beside busy ne
 elapsed time also rises when it waits for a core that any process occupies.
 """
 
-from __future__ import annotations
-
 import time
 from statistics import fmean
 from typing import Final, NamedTuple

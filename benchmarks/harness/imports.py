@@ -1,7 +1,5 @@
 """Files to import, and the cost of a ``kotoba`` command that loads or saves them."""
 
-from __future__ import annotations
-
 import random
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """A local S3 server, provided by moto (``pip install --group s3``)."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """CPU and memory usage of running servers, read from Linux's ``/proc``."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

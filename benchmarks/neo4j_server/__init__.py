@@ -4,8 +4,6 @@ Neo4j is under the GPL. Maven downloads it into its own repository, and it runs 
 process that listens on loopback only and reports no usage.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

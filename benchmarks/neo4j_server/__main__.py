@@ -1,7 +1,5 @@
 """``python -m benchmarks.neo4j_server``: start Neo4j Community, and print its Bolt URL."""
 
-from __future__ import annotations
-
 import signal
 import tempfile
 from contextlib import suppress

@@ -7,8 +7,6 @@ short turns, by default with managed read transactions over Bolt. The first is t
 ratios.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import tempfile

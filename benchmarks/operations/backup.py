@@ -7,8 +7,6 @@ last one is then restored into five servers with twice as many partitions, and t
 compared.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -5,8 +5,6 @@ therefore also written to its own SST file with the same compression, and the re
 apportioned by the sizes of those files.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

@@ -5,8 +5,6 @@ metrics, since a statement would count as a client and slow the sweeper down. Fu
 beside one client that reads by key: five times a second, and then without a pause.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterator

@@ -10,8 +10,6 @@ during the run. With ``--baseline``, two installations take turns.
 The goal for a clone is at most the CPU time of a backup and a restore together.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections import defaultdict

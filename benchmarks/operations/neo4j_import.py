@@ -6,8 +6,6 @@ Each side is reduced to the sum of the SHA-256 hashes of its elements. That does
 order and, unlike XOR, counts duplicates. The exit code is 1 if the sides differ.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

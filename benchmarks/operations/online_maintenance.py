@@ -8,8 +8,6 @@ loaded, it also updates a customer there and reads a hop. The run fails if one o
 if a counter misses an update, or if the restored graph has other counts.
 """
 
-from __future__ import annotations
-
 import tempfile
 import threading
 import time

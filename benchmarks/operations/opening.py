@@ -10,8 +10,6 @@ The cases take turns, in reverse order in every other round. A first round, whic
 and fills the page cache, is discarded. Ladybug is measured if it is installed.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,8 +5,6 @@ in every other round. The server runs in this process, without replicas, sockets
 work would make the share smaller. The result is the median over pairs of adjacent rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -4,8 +4,6 @@ One server runs the scans and joins of the Cypher benchmark: without a limit, wi
 quarter of the cache's files, after a restart with cold files, and beside unread embeddings.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ The data, statements and parameters come from the folder ``cypher`` of a checkou
 ``ldbc/ldbc_snb_interactive_v1_impls``, whose scripts also name each file's labels and headers.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import statistics

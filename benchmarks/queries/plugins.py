@@ -3,8 +3,6 @@
 One server runs both sides of each comparison in alternating rounds. The results are medians.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator

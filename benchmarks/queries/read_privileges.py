@@ -7,8 +7,6 @@ its relationships, a whole type, and a property of every customer. So each state
 data, but has nearly as much to do. Both users take turns over Bolt, with the same parameters.
 """
 
-from __future__ import annotations
-
 import secrets
 import tempfile
 import time

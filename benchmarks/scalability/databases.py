@@ -7,8 +7,6 @@ The cost of idle databases is the difference between two clusters, one with and 
 They take turns in short rounds, so that a drift of the machine's speed affects both alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

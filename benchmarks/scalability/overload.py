@@ -6,8 +6,6 @@ Figures are CPU time without that of an idle cluster, so they need no core for e
 such cores, the busiest server limits the throughput.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -8,8 +8,6 @@ All servers share this machine, so statements are compared by CPU time, less wha
 while idle. The first server coordinates every statement.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

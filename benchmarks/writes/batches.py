@@ -13,8 +13,6 @@ the driver takes so long to encode them that the rebuild would fall among them. 
 other turns can be that long too; ``--no-cache`` rules that out in both releases.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator, Mapping

@@ -5,8 +5,6 @@ creates customers on a schedule. Kotoba has three replicas and is serializable. 
 so a conflict that the servers cannot resolve shows as a failure.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 import time

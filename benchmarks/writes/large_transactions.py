@@ -5,8 +5,6 @@ reports the time, the servers' CPU time, the elections, a bound on the longest d
 and the peak memory of the largest server, which includes loading.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

@@ -8,8 +8,6 @@ other label. With ``--baseline``, the administrator of another release takes tur
 Each has its own server, or one would pay for the background work that another has left.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 It uses the installed Node.js, or else one from PyPI for the duration of the build.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

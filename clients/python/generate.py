@@ -6,8 +6,6 @@
 ``generate.py <folder>`` writes to that folder instead, which the freshness test uses.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

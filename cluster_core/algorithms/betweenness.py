@@ -5,8 +5,6 @@ Each source of a batch searches its own copy of the graph: node ``n`` of copy ``
 over them counts the paths, and a pass in reverse adds up the dependencies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

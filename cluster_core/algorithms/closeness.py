@@ -4,8 +4,6 @@ A node has one word, with a bit for each of 64 sources, so their searches share 
 edges.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

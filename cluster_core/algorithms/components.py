@@ -1,7 +1,5 @@
 """Weakly and strongly connected components. A component is named after its lowest node."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

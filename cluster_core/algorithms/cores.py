@@ -1,7 +1,5 @@
 """K-core decomposition by peeling: all nodes of the lowest degree are removed at a time."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList, compressed

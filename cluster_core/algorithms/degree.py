@@ -1,7 +1,5 @@
 """Degree centrality."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList, compressed

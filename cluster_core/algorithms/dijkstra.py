@@ -3,8 +3,6 @@
 scipy's search holds the interpreter lock to its end, and cannot stop at a target. This one can.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import Final, NamedTuple
 

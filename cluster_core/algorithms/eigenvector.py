@@ -1,7 +1,5 @@
 """Eigenvector centrality by power iteration on A + I, which also converges on bipartite graphs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

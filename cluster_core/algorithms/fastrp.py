@@ -4,8 +4,6 @@ Each node starts with a sparse random vector. An iteration replaces it by the we
 out-neighbours' vectors, scaled to length 1. The embedding is a weighted sum of the iterations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import repeat
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Graph representations: an edge list in any order, and sorted adjacency lists (CSR)."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import numpy as np

@@ -10,8 +10,6 @@ propose a few *candidates* for each node instead:
 Candidates are scored like any other pair, so an approximate result has exact scores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple, Protocol, TypeAlias

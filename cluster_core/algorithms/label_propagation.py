@@ -3,8 +3,6 @@
 If all nodes changed at once, two neighbours could swap their labels for ever.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

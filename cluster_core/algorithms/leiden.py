@@ -4,8 +4,6 @@ After the moves of a level, each community is *refined* into connected parts. Th
 nodes of the next level and start in their community, so a later level can still move them out.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import numpy as np

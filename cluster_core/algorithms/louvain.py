@@ -5,8 +5,6 @@ can spoil each other's gain, so a batch is a small share of the nodes, and a swe
 raise the modularity is undone.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

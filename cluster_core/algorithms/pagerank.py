@@ -1,7 +1,5 @@
 """PageRank by power iteration, in the form of Brin and Page: the scores are not normalized."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -5,8 +5,6 @@ formula is undefined. Each pair is scored on its own in double precision, so a s
 does not depend on its batch, and is exactly 1 for equal values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 

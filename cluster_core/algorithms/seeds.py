@@ -1,7 +1,5 @@
 """Seeds: the ids that an earlier run gave to groups of nodes. A node without a seed has -1."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

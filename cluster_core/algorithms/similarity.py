@@ -3,8 +3,6 @@
 A node is a vector with the total weight toward each neighbour, or without weights a 1.
 """
 
-from __future__ import annotations
-
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 

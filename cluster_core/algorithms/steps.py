@@ -5,8 +5,6 @@ more. All algorithms of a process share one thread, and take turns in it. numpy 
 matrices release the interpreter lock; a step in Python holds it for no more than a slice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Traversal: the expansion of a frontier, and breadth-first search in the order of its visits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import repeat
 from typing import Final

@@ -1,7 +1,5 @@
 """Triangle counting by masked sparse matrix products, triangle listing, and clustering."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import repeat
 from typing import Any, Final

@@ -10,8 +10,6 @@ Resolution is linearizable, because it first catches up with the meta leader. Ot
 could write to the new target at one server, and then read the old one at another.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final

@@ -8,8 +8,6 @@ A recorded level never falls. A new cluster has recorded none, so it can take th
 backup or a primary.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Credentials: the stored form of API keys, users, roles and aliases, and how two sets merge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Annotated, Final, Literal
 

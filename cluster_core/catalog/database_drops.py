@@ -12,8 +12,6 @@ A server that is down delays step 3, which no client waits for. It delays step 2
 lost its quorum, and then until an operator declares it dead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Sequence

@@ -4,8 +4,6 @@
 ``databases.py`` has the commands that write the rows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Annotated, Final, Literal

@@ -16,8 +16,6 @@ Both commands are repeated after a lost response. A creation is recognized by it
 timestamp. A drop names the id, so it cannot hit a successor of the same name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 from collections.abc import Awaitable, Callable, Sequence

@@ -5,8 +5,6 @@ server discards them even if it was down from the verdict until the repair. The 
 the replica no longer serves, and before it is rebuilt. Raising it twice does no harm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final

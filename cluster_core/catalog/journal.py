@@ -5,8 +5,6 @@ definitions of any moment. Each change adds its entry in its own command. The jo
 while a backup job pins history, and only from that pin on (``jobs/backup/pins.py``).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple, TypeAlias
 

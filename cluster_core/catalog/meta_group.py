@@ -12,8 +12,6 @@ Each database has its own index definitions, mode and restore job, which it reac
 For an example, see ``Motto`` in ``tests/simulation/scenarios/replication/test_meta_group.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from copy import copy

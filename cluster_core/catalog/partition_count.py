@@ -4,8 +4,6 @@ Subscribers that divide a change feed by partition would miss changes silently u
 From then on, they must name the count to which their partition numbers refer.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.catalog.meta_group import MetaGroup

@@ -9,8 +9,6 @@ saved in the generation's data file. Everything but the tail can be evicted and 
 running statement *holds* is not evicted, except for the saved chunks of its columns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from bisect import bisect_left, bisect_right

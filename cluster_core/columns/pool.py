@@ -3,8 +3,6 @@
 A cache that needs memory takes it from those that were read less recently, the oldest first.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 __all__ = ["CachePool"]

@@ -6,8 +6,6 @@ edge belongs to the partition of its source. Base rows are clustered by partitio
 the held partitions first, so that most chunks are either local or foreign.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol

@@ -4,8 +4,6 @@ A field that is declared with ``_setting`` is also an option of the server, an e
 and a row of the manual. Operators read the first paragraph of its docstring.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple

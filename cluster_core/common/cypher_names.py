@@ -1,7 +1,5 @@
 """Quoting of names in Cypher text: labels, types, keys, variables, indexes and users."""
 
-from __future__ import annotations
-
 from json import dumps
 
 __all__ = ["backticked", "backticked_if_needed", "expiry_command"]

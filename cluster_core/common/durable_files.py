@@ -1,7 +1,5 @@
 """Durable files: atomic replacement, and syncs that make a change survive a power failure."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -24,8 +24,6 @@ clocks may be further ahead, and continue from there once these are corrected: t
 counts from the highest wall time ever trusted, and from the ceiling at startup.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from datetime import UTC, datetime, timedelta

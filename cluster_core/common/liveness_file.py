@@ -12,8 +12,6 @@ and must not write again.
 The file is only a second line of defence. A disk that refuses it does not stop a server.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

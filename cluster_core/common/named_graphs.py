@@ -4,8 +4,6 @@ The catalog knows nothing of graphs. An entry is an opaque schema, and a list of
 byte strings that live in the memory of some servers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from mmap import mmap

@@ -4,8 +4,6 @@ Partition numbers are cluster-wide, so that a number names one Raft group and on
 backups and standbys see numbers that are *relative* to the database, starting at 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

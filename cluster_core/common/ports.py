@@ -5,8 +5,6 @@ run whole servers in virtual time with simulated disks and networks, and the sam
 same run.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Final, Literal, NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Protection of exported text against formula injection in spreadsheets."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -5,8 +5,6 @@ declare their ranges, so the decoder rejects a peer's message with a value out o
 code need not check.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal
 

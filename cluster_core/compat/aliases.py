@@ -7,8 +7,6 @@ are strings, so that reading this table imports nothing. A row may point to a mo
 since become an alias itself, so existing rows stay as they are when a module moves.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 __all__ = ["ATTRIBUTES", "CLI_WORDS", "METRICS", "MODULES", "PARAMETERS", "SETTINGS", "Scaled"]

@@ -8,8 +8,6 @@ The hook comes first in ``sys.meta_path``. Otherwise the submodule of an aliased
 found through the package's ``__path__`` and executed a second time under its old name.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, wraps

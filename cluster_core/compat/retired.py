@@ -1,7 +1,5 @@
 """Public names of earlier releases that the database itself no longer uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from hashlib import sha256
 from typing import Final

@@ -1,7 +1,5 @@
 """Rewrites a writing statement with ``CALL { … } IN TRANSACTIONS``, to suggest it in an error."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.binder.queries import bind_statement

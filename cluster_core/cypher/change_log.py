@@ -1,7 +1,5 @@
 """Change log: the port through which a statement reads the committed changes of its database."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Final, NamedTuple, Protocol
 

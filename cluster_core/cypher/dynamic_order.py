@@ -1,7 +1,5 @@
 """The order of the rows that enter and leave dynamic Cypher (``logical/row_positions.py``)."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.list_paths import NO_LISTS, ListPaths

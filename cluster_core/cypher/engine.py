@@ -5,8 +5,6 @@ a cached one only in lifted literals is a copy of that *template*. A copy runs a
 its plan should depend on a value after all. ``prepared/`` plans and runs queries.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection, Hashable, Mapping
 from contextlib import closing

@@ -6,8 +6,6 @@ raises an error seldom knows its position: the enclosing expression adds the off
 :meth:`CypherError.at`, and :meth:`CypherError.locate` converts that to a line and a column.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, Self
 
 from cluster_core.errors import HasEdges, InvalidRequest, OutcomeUnknown

@@ -1,7 +1,5 @@
 """``EXPLAIN`` and ``PROFILE`` output: a plan as a tree of operators, rooted at the result."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@ the statement's text, not a plan, and the server that answers keeps no state. A 
 be asked for again anywhere, and counts when its whole answer has arrived.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal, NamedTuple, Protocol
 
 import msgspec

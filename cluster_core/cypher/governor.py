@@ -5,8 +5,6 @@ process. Beyond a small allowance, a statement therefore claims its memory from 
 (``common/resources/memory.py``), and holds the claim until it ends.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Final
 

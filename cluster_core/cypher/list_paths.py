@@ -4,8 +4,6 @@ A path leads from the value to such a list, through keys of maps and items of li
 ``{nodes: collect(n)}`` it is ``("nodes",)``. The empty path stands for the value itself.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 __all__ = ["ITEM", "ITSELF", "NO_LISTS", "ListPaths", "of_container", "of_entry"]

@@ -15,8 +15,6 @@ A URL                                                        Its credentials, qu
 The rules need only tokens, so they also hold for the beginning of a long statement.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Where Neo4j has such a notification, the code, GQL status, severity and category
 because tools match them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final, Literal, NamedTuple

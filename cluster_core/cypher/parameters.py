@@ -5,8 +5,6 @@ value is kept, and is reported only if the statement fails on it. Frames and arr
 exception, since ``UNWIND`` would take an unconverted one for a single row.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

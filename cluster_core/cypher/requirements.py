@@ -4,8 +4,6 @@ The privileges follow from the text, so a statement is authorized before it runs
 none on a database, not even ``access``, uses no graph: only such a statement works on ``system``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """Statement interfaces and results: prepared programs, plans, counters and transactions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 

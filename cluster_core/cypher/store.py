@@ -11,8 +11,6 @@ In a statement that writes, each element has one object, which is changed in pla
 There is one protocol for each job. Code that needs only one of them asks for that one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import (
     AsyncGenerator,

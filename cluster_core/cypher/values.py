@@ -5,8 +5,6 @@ never mutated. Links, temporal values and points use the classes of stored prope
 ``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.semantics.comparison`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Flag, auto
 from types import NoneType

@@ -1,7 +1,5 @@
 """Credentials: authentication by key or password, and key administration."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.catalog.access.api_keys import ApiKey, Role

@@ -1,7 +1,5 @@
 """Backup API: backup jobs and history pins, which belong to the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.reports.status import (

@@ -1,7 +1,5 @@
 """State and accessors that all parts of the facade share."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import copy
 from typing import Self

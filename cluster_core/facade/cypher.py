@@ -1,5 +1,6 @@
 """Cypher API: single statements and explicit transactions."""
 
+# Public signatures name types that are imported lazily. `inspect.signature` would evaluate them.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping

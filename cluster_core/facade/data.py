@@ -1,7 +1,5 @@
 """Data API: writes, transactions, bulk deletion, queries and the change feed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Literal
 

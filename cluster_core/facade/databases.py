@@ -1,7 +1,5 @@
 """Database API: creates, clones, lists and drops databases, and gives access to each."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.catalog.databases import PARTITIONS_MAX, DatabaseInfo, not_found

@@ -1,7 +1,5 @@
 """Index API: property indexes and unique constraints."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from cluster_core.common.reports.status import (

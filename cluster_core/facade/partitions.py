@@ -1,7 +1,5 @@
 """Partition API: the placement of a database's partitions, replica moves and leader transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.partitions import Partitions

@@ -1,7 +1,5 @@
 """Restore API: restore, bulk load, and the backup segments of one database."""
 
-from __future__ import annotations
-
 from cluster_core.catalog.databases import DEFAULT_NAME, PARTITIONS_MAX
 from cluster_core.common.reports.status import Obstacle, RestoreStatus
 from cluster_core.common.types import Timestamp

@@ -1,7 +1,5 @@
 """Search API: queries a vector or full-text index through its Cypher procedure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

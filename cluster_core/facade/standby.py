@@ -1,7 +1,5 @@
 """Standby API: replication from a primary cluster, switchover and promotion."""
 
-from __future__ import annotations
-
 from cluster_core.common.reports.status import (
     FollowStatus,
 )

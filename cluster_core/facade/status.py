@@ -1,7 +1,5 @@
 """Status API: health, readiness, diagnostics and metrics."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Membership and placement API: members, replica moves, leader transfer and rebalancing."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Streaming download: a task on the event loop receives a body, which another thread reads."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections import deque

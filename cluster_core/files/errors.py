@@ -1,7 +1,5 @@
 """Errors of CSV input. Their messages give the cause; the caller adds the name of the file."""
 
-from __future__ import annotations
-
 __all__ = ["BadRecord", "Unreadable", "Unwritable"]
 
 

@@ -4,8 +4,6 @@ The content goes to a temporary file, which replaces the named one only when it 
 symbolic link is followed after the path has been checked.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import ExitStack, suppress

@@ -5,8 +5,6 @@ subfolder. A database sees its own part in place of the whole, also when it read
 folder that overlaps the export folder.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ Each open file has a thread, so a slow disk or host delays neither the event loo
 statement. The thread parses one chunk for each request, and never reads ahead of the statement.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Line reader: decodes UTF-8, counts lines and bytes, and bounds the length of a line."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 A URL may contain a password or a signed query, so messages name a location only by its ``name``.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -4,8 +4,6 @@
 parser cannot express. It therefore rewrites the quoted fields of a line before they are parsed.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Iterator

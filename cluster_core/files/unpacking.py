@@ -3,21 +3,19 @@
 A decompression bomb is refused by its ratio, before most of its content is parsed.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import zipfile
 import zlib
 from collections import deque
 from pathlib import PurePosixPath
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 
 from cluster_core.files.errors import Unreadable
 
 __all__ = ["BUFFER_BYTES", "MAGIC_BYTES", "READ_ERRORS", "Stream", "move_into", "unpacked"]
 
-Stream: TypeAlias = "io.BufferedReader[Any]"
+type Stream = io.BufferedReader[Any]
 
 BUFFER_BYTES: Final = 16 << 10
 MAGIC_BYTES: Final = 4

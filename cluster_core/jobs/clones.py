@@ -10,8 +10,6 @@ verified and opened like any ingest job. The meta leader does the work, and its 
 3. The job names its source by id, and is given up if that snapshot is gone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Unique-key resolution: replaces keys in a query with their vertices, from the same snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

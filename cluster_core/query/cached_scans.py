@@ -15,8 +15,6 @@ A task stays on the store beyond the limits below, and if:
 - a group has equal values of different types, such as 1 and 1.0.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, closing, suppress

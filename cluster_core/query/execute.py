@@ -1,7 +1,5 @@
 """Query execution: the entry point for JSON queries, with lookups, history and neighbours."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from itertools import zip_longest

@@ -3,8 +3,6 @@
 Both raise TooLarge when a budget runs out, because "no path" could then be wrong.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace

@@ -5,8 +5,6 @@ result are read once, at the end. A hop that produces rows stops as soon as it e
 only as many edges of a supernode are read as needed.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import nsmallest

@@ -13,8 +13,6 @@
 dissertation.
 """
 
-from __future__ import annotations
-
 from cluster_core.raft.core import Raft
 from cluster_core.raft.log import LogReader
 from cluster_core.raft.membership import Change, decode_configuration, encode_configuration

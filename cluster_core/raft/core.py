@@ -42,8 +42,6 @@ Log compaction (§7)
     peer that needs dropped entries gets a snapshot out of band; ``ready.py`` has the contract.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter
 from typing import Any, Final, cast

@@ -40,8 +40,6 @@ Appends and heartbeats are built by :meth:`Leadership.send_due`, once per Ready,
 the previous Ready is batched for each peer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from cluster_core.common.config import RaftConfig

@@ -12,8 +12,6 @@ entry may be committed and applied before it is durable *locally*, because it is
 quorum.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator

@@ -20,8 +20,6 @@ add or remove them.
 **An entry holds the whole configuration**, never a delta. Applying it means storing it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

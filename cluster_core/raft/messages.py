@@ -6,8 +6,6 @@ that is removed and added again gets a new id, so it is not mistaken for one tha
 votes.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -4,8 +4,6 @@ This module decides which messages wait for the disk. A message that promises du
 after the sync; all others are sent at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cluster_core.common.types import GroupId, ReplicaId

@@ -4,8 +4,6 @@ The configuration in effect determines the members. A member's progress survives
 change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

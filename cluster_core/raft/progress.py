@@ -16,8 +16,6 @@ SNAPSHOT
     snapshot and have to send another one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 

@@ -4,8 +4,6 @@ Commit indexes, votes, ReadIndex rounds and CheckQuorum are all counted here, so
 defined in one place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum

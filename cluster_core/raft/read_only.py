@@ -10,8 +10,6 @@ the latest number. A response to round *n* was requested after all earlier round
 quorum for one round confirms all earlier ones, and lost heartbeats need no tracking.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 import msgspec

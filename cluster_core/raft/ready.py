@@ -1,7 +1,5 @@
 """Ready: the output of the Raft state machine, and the contract that its host must follow."""
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.common.types import ReplicaId

@@ -1,7 +1,5 @@
 """Raft errors: refused proposals, requests to a non-leader, and lost log entries."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 __all__ = ["LostEntries", "NotLeading", "ProposalRefused", "Refusal"]

@@ -1,7 +1,5 @@
 """Raft roles, and the null replica id."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

@@ -20,8 +20,6 @@ delays an earlier write. It expires by itself, in case its reader has died. A re
 expired is told so, and retries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applied catalogs: what a meta replica remembers of the changes to each database's keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

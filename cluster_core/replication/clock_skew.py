@@ -27,8 +27,6 @@ faulty peer pushed them there. The clock ceiling is on disk, so a restart does n
 logs a warning.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -30,8 +30,6 @@ Its quiescent groups share one T (``led_groups.py``), from which a group's pair 
 it is looked up. Servers without a replica of a database must subscribe (``subscriptions.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ replica applies them byte for byte. Replicas therefore stay identical even if th
 releases. CockroachDB calls this proposer-evaluated KV.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.common.types import Timestamp

@@ -16,8 +16,6 @@ A notice is built when it is sent, so a deposed leader sends none. It promises n
 clock or the disk of its sender, and waits for neither.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -14,8 +14,6 @@ had acknowledged anything. What L has applied when it responds thus includes eve
 acknowledged before the request. The argument does not depend on clocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

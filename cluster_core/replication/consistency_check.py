@@ -23,8 +23,6 @@ Every server knows the quarantined replicas, for status, health and events, and 
 transfers to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

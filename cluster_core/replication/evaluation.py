@@ -5,8 +5,6 @@ this term. That is safe because entry n+1 of a term can commit only if entry n d
 starts empty in each term and is discarded with it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from copy import copy

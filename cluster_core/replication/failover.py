@@ -14,8 +14,6 @@ campaigns are staggered:
 Other cases fall back to random delays and, after a few attempts, to the election timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

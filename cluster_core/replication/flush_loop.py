@@ -15,8 +15,6 @@ This module enforces the ordering that safety requires:
 4. The first failed write or sync is final, and none of it is ever reported as persisted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

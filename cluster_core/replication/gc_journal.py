@@ -15,8 +15,6 @@ adds versions without noting them must clear the marker: a salvage, and a snapsh
 an earlier release may take part.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterable
 from typing import Final

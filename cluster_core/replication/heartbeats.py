@@ -28,8 +28,6 @@ A group is quiescent again at the first tick after a write. It needs a round of 
 only if a member lags or is a learner, or below cluster version 9.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Set
 from contextlib import suppress
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ It builds on the set of local replicas (``replica_set.py``) and on the loop that
 applies their output (``flush_loop.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection

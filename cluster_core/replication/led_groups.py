@@ -5,8 +5,6 @@ last index. Beats list them in a form that is encoded and decoded only when it c
 a tick is therefore proportional to the active groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Raft log store: a group's log entries and hard state in the storage engine."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from struct import Struct

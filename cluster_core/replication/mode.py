@@ -17,8 +17,6 @@ The meta group numbers the modes in *turns*. A group accepts only a later turn, 
 cannot bring back an earlier mode.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

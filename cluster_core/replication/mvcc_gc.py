@@ -17,8 +17,6 @@ A pass visits only the keys that the replica's journal names (``gc_journal.py``)
 partition if the journal is incomplete.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable

@@ -12,8 +12,6 @@ ReadIndex (``coordinator/read/read_index.py``) and read-set validation (``txn/va
 are such rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping

@@ -8,8 +8,6 @@ A range ends after the last version of a key. One that began among them would ta
 newest version.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from hashlib import sha256

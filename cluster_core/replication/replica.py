@@ -5,8 +5,6 @@ evaluation of new commands. :class:`ReplicationHost` owns what all groups share:
 and the frames.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

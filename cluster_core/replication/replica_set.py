@@ -5,8 +5,6 @@ while a snapshot replaces it. Apart from that, it is either *awake* or quiescent
 from being marked until the next flush (``flush_loop.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@ carry the whole table (``heartbeats.py``). A read round carries only the rows of
 (``confirmed_leaders.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Leader routing: finds the leader of a group and retries requests against it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from itertools import chain

@@ -1,7 +1,5 @@
 """Replica scope: the share of a server's Raft host that belongs to one database."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.hlc import HybridClock

@@ -8,8 +8,6 @@ not looked it up for a whole period.
 Subscriptions affect only how recent the known closed timestamps are, never whether they hold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Set
 from typing import Final
 

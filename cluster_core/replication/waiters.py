@@ -1,7 +1,5 @@
 """Wait lists: futures that wait for a replica's progress, such as an applied index."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Sequence
 from typing import Any, Final

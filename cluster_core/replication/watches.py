@@ -5,8 +5,6 @@ has seen a quiescent replica need not look at it again until it wakes, and an id
 task nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from cluster_core.common.types import GroupId

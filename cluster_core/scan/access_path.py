@@ -20,8 +20,6 @@ Every record found is checked against all labels and the condition, except in an
 preserve the order of values but not the values themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 

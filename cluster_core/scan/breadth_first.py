@@ -12,8 +12,6 @@ latter has already reached the new side's start. One side can thus serve the sea
 to any number of other ends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 

@@ -9,8 +9,6 @@ Its fingerprint therefore ends with the count. A cursor from before cluster vers
 its snapshot is older than the history of any standby with another count.
 """
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from hashlib import sha256
 from struct import Struct

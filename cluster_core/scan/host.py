@@ -1,7 +1,5 @@
 """Query host interface: the services that the read layer needs from its server."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Protocol
 

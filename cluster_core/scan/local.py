@@ -10,8 +10,6 @@ engine's batches directly instead of through ``storage/mvcc.py``, because an ite
 yield while skipping many invisible versions.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged

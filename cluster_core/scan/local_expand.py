@@ -1,7 +1,5 @@
 """Edge expansion: reads adjacency lists for traversals, shortest paths and neighbour pages."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from struct import Struct
 from typing import Final

@@ -10,8 +10,6 @@ The generators never wait. They count what they read and yield often, even empty
 the caller can yield to the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import chain, groupby

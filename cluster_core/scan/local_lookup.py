@@ -1,7 +1,5 @@
 """Point lookups on local replicas: load, locate, unique-key owners and version history."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Local scans and counts over partitions or indexes, including top-k for ``order_by``."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

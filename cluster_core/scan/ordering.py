@@ -1,7 +1,5 @@
 """Sort keys for ``order_by``, built from the keys of :mod:`~cluster_core.graph.model.ordering`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

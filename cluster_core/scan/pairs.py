@@ -1,7 +1,5 @@
 """Pair lookups: the edges between given vertices, without reading whole adjacency lists."""
 
-from __future__ import annotations
-
 from itertools import islice
 from operator import itemgetter
 from typing import Final

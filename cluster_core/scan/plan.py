@@ -16,8 +16,6 @@ bytes, link, list, point, and each of the six temporal types:
 list < temporal values < point. Ties are broken by digest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Literal
 

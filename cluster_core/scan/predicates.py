@@ -4,8 +4,6 @@
 which also key the cache of compiled predicates, because a traversal sends the same one repeatedly.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Previews of results for notebooks, in the same form as those of the Python client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 

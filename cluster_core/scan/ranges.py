@@ -5,8 +5,6 @@ half-open (``begin <= key < end``). They include every value that satisfies the 
 include no other value they are *exact*, and no record has to be checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple, cast
 

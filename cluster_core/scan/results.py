@@ -1,7 +1,5 @@
 """Query results: row types and execution statistics."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

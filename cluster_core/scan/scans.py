@@ -1,7 +1,5 @@
 """Distributed scans and counts: query all partitions in parallel and merge the results."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
 from functools import partial

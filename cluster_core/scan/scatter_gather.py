@@ -4,8 +4,6 @@ Local partitions are read directly. Each other server gets one request, and all 
 query keeps using the server that it first chose for a partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from itertools import filterfalse

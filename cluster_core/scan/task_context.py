@@ -1,7 +1,5 @@
 """Task execution context: intent resolution, MVCC reads, budget accounting and time slicing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import compress, repeat
 from operator import itemgetter

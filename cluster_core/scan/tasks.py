@@ -5,8 +5,6 @@ msgpack handles fastest. Entities travel as stored records, so a server that onl
 never decodes them.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Annotated, Final, Literal
 

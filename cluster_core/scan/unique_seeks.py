@@ -9,8 +9,6 @@ same pages and cursors of it. A query keeps its other access path if:
 - it reads edges, whose entries may be stale (``graph/evaluation/edge_keys.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from heapq import nsmallest

@@ -1,7 +1,5 @@
 """The conditions of a filtered search. They are apart from ``filters.py``, which loads numpy."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ whenever so many rows match. Values are held as order keys (``graph/model/orderi
 every condition is a set of key ranges. A missing property has the key of null.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from pathlib import Path

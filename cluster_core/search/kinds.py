@@ -1,7 +1,5 @@
 """The structure of each search kind. Its library is imported when the kind is first used."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

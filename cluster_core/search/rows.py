@@ -6,8 +6,6 @@ answer for the timestamps from ``floor`` to ``watermark``, and anything above th
 invisible there, so they may be advanced while searches run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

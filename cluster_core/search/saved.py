@@ -10,8 +10,6 @@ never synced: a copy that a crash has torn fails its checksums, and the index is
 methods block.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import shutil

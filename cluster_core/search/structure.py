@@ -13,8 +13,6 @@ them may run concurrently with the others and with searches, and neither ``add``
 long for them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path

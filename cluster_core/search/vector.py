@@ -4,8 +4,6 @@ Vectors of different lengths are kept in separate spaces (``vector_space.py``), 
 only the space of its own length. Any further properties are filter properties (``filters.py``).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -8,8 +8,6 @@ graph. A search scores every member of a group, so sharing a cell changes no sco
 A leader stays in the graph until its whole group is removed, even if its own row is gone.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from pathlib import Path
 from typing import Final

@@ -8,8 +8,6 @@ Saving and loading do hold the interpreter lock, for about a millisecond per meg
 pause, a large graph is split by key into *segments*, which are all searched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from threading import Lock

@@ -9,8 +9,6 @@ A slot is reused only after its row was removed, when no search sees that row. T
 its place is newer than every running search, so searches need no lock on the matrix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from threading import Lock

@@ -1,7 +1,5 @@
 """Worker threads for the blocking calls of search structures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ Before the server has joined, only its configuration is known. Afterwards the ca
 the last known credentials stay in use while the store is reopened or replaced.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from hmac import compare_digest

@@ -4,8 +4,6 @@ Every agreement is durable before it is acted on (``catalog/servers/identity.py`
 bootstraps or joins only once. A join that is repeated after a lost response yields the same member.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Shared budgets: the limits, threads and metrics that span all databases of a server."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 

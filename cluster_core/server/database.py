@@ -1,7 +1,5 @@
 """Database composition root: wires the subsystems that serve one database on one server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial

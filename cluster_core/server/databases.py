@@ -4,8 +4,6 @@ A database stays open until it is dropped or the server stops. Its replicas run 
 open, so a follower of an idle database costs only its Raft groups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections import Counter

@@ -5,8 +5,6 @@ and the meta group's leader about replica moves. No response is awaited longer t
 The same reports give the servers' resource usage.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace

@@ -9,8 +9,6 @@ that it led elect new leaders at once. It keeps forwarding requests and so appea
 condition lasts, its replicas are re-replicated like those of a dead server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

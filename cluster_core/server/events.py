@@ -1,7 +1,5 @@
 """Cluster event reporting: turns state changes of subsystems into events and log lines."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import suppress

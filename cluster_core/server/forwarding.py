@@ -15,8 +15,6 @@ No cluster version is needed: a server of an earlier release fails ``forward.hol
 never sent a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -4,8 +4,6 @@ A report is about one database, whose partitions it numbers from 0, or about the
 report here names a database.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Periodic housekeeping: monitors, leader balancing, Raft log truncation and idle compaction."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Container

@@ -12,8 +12,6 @@ holds no data and serves no clients. It asks to become *active* when all of thes
 It serves once it has applied its own activation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

@@ -7,8 +7,6 @@ time. There is none before bootstrap, while a full store is being reopened, and 
 been removed from its cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

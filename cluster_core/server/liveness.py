@@ -5,8 +5,6 @@ server can reach. Only the members together can tell whether a server is dead
 (``topology/membership/gossip.py``). That shared verdict drives status, events and re-replication.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Default ports of a standalone server: the system clock, and no network."""
 
-from __future__ import annotations
-
 import time
 
 from cluster_core.common.ports import Hello, Peer, Receiver

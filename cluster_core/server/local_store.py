@@ -1,7 +1,5 @@
 """The local store: a server's storage engine, and the volume from which it is opened."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -21,8 +21,6 @@ and an interrupted migration starts over. After it, the old release refuses the 
 interrupted migration only has files left to delete and move.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import logging

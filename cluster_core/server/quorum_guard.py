@@ -13,8 +13,6 @@ Nothing waits in vain: not for a group that is too small to spare a voter or has
 already, and not when all connected servers are stopping.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

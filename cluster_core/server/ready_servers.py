@@ -4,8 +4,6 @@ A server with a Bolt port tells its peers whether it is ready. A connected peer 
 nothing is from an earlier release, and counts as ready.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ table gives the *desired* placement, so a moving partition is credited with no m
 had when it was last seen settled. A server with a stale table reports every partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final, NamedTuple

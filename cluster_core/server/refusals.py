@@ -11,8 +11,6 @@ Servers exchange their states only while one of them refuses. A peer that has se
 substitute: it may run an earlier release, and share the cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ blocks the process until a compaction succeeds. So after a few relapses the serv
 room, and meanwhile reports its full disk.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final
 

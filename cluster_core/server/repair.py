@@ -14,8 +14,6 @@ patched. Instead:
 Without such a quorum the server waits and leaves its files alone: they may be the last copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shlex

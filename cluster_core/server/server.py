@@ -1,7 +1,5 @@
 """A running server: starts and stops its subsystems, and tells them of changes among the peers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final

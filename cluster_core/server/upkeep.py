@@ -18,8 +18,6 @@ A change of an index wakes the loop at once, since a client may be waiting for i
 Each task must survive a crash at any point, so it may be cancelled as soon as its work is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Server composition root: wires the subsystems that all databases of a server share."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ implement one protocol. ``keys.py`` builds keys, ``mvcc.py`` reads versions, ``c
 cache and ``sst.py`` writes and ingests SST files.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine

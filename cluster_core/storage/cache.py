@@ -18,8 +18,6 @@ not cached.
 The cache owns the dead spans (``dead_spans.py``), so that no invalidation reaches only one of them.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Collection
 from typing import Final

@@ -13,8 +13,6 @@ Compaction writes new files before it removes old ones, so work that does not fi
 postponed. A disk that fills up, even briefly, costs a server its replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Database folders: where files derived from a database are kept. They are named by id only."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

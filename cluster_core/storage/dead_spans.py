@@ -16,8 +16,6 @@ collection needs no rule, because it never removes a tombstone before the versio
 Dropping a span is always safe.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -12,8 +12,6 @@ No file is merged twice. A load writes a partition in key order, so merging foll
 in the last tables does a pause count as the end of the partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Exclusive lock on a data folder, for work that precedes or outlasts RocksDB's own lock."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import weakref

@@ -9,8 +9,6 @@ the file exists. The inventory is refreshed every few seconds; ``watermark.py`` 
 since then. It also keeps a copy of the MANIFEST for ``salvage.py``.
 """
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

@@ -42,8 +42,6 @@ A table's letter is never reused. The rules for adding tables and fields are in
 Keys are built on the hot path, so these functions work on bytes only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from struct import Struct

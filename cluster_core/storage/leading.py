@@ -1,7 +1,5 @@
 """Size-bounded prefix of a scan, shared by the engines' bulk ``read``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Record headers of RocksDB's log format, which the write-ahead log and the MANIFEST share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from struct import Struct

@@ -5,8 +5,6 @@ Like a write-ahead log, it keeps all synced batches through a crash, and a rando
 unsynced ones. To restart a server, open a new engine on the same disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

@@ -17,8 +17,6 @@ for a vertex with three edges, and 1 us per version in long scans. Skipping many
 costs one seek.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final, Protocol

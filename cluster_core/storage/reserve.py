@@ -7,8 +7,6 @@ itself full before it releases any of the reserve, and until it holds all of it 
 :class:`Reserve` is the pure policy, and :class:`ReserveFile` applies it to a real disk.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from contextlib import suppress

@@ -21,8 +21,6 @@ compaction. RocksDB does not count them cheaply, so the engine times such a miss
 uses only bounded iterators while it is slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import deque

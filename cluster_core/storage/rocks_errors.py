@@ -1,7 +1,5 @@
 """Classification of RocksDB's errors, which rocksdict reports only as text."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -6,8 +6,6 @@ accepted as a torn write only if it lies beyond the sync watermark. A refusal de
 ``salvage.py`` could read.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

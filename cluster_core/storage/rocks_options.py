@@ -1,7 +1,5 @@
 """RocksDB options of the store and of its column families."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rocksdict import (

@@ -4,8 +4,6 @@ An iterator points into its ReadOptions, so a scan owns both. It also keeps the 
 the engine cuts every scan before it closes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final

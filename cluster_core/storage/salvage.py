@@ -6,8 +6,6 @@ If the store still does not open, RocksDB's repairer rebuilds it from the SST fi
 this works on a scratch copy; the damaged files are not changed.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ are older than their inventory entry are also read once through RocksDB, which c
 The work runs on its own thread, in short steps that the engine triggers at a bounded rate.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -4,8 +4,6 @@ They are redundant by design. A missing or damaged sidecar reads as absent and a
 weakens damage detection, so older releases can ignore them and a failed write is not an error.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ data: no key or tombstone may lie within its key range. Otherwise it lands in an
 compacted like ordinary writes.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ Ingestion holds the GIL. So a thread first syncs the file, and flushes the memta
 key or a range deletion within the file's range. RocksDB would otherwise do both while it ingests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -6,8 +6,6 @@ batch in memory, and a conversion can be repeated after the worker has failed. A
 file from the process that writes it to the one that reads it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ Every write waits for a sync on each of its servers, so this uses a plain queue.
 cost two futures, three locks and a semaphore per call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Storage volume: the data folder of a store, and the quarantine of a damaged one."""
 
-from __future__ import annotations
-
 import logging
 import re
 import shutil

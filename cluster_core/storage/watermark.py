@@ -10,8 +10,6 @@ exact after a crash of the process. After a power failure it may lag by up to
 ``scrub.RECORD_EVERY_S``, but it is never ahead, so it raises no false alarm.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from contextlib import suppress

@@ -6,8 +6,6 @@ the home partition. The whole request is retried until it succeeds, fails becaus
 state, or reaches its deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

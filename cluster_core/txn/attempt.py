@@ -1,7 +1,5 @@
 """The coordinator's in-memory state for one attempt at a distributed transaction."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

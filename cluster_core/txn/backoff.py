@@ -4,8 +4,6 @@ An operation that is blocked by a specific lock waits for its release. Otherwise
 backoff to reduce contention, with jitter so that contenders do not retry in step.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

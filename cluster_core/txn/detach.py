@@ -21,8 +21,6 @@ only for edges that still exist. A log entry has at most ``detach_chunk_keys_max
 of one edge, and at most one page is held in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence

@@ -14,8 +14,6 @@ bundles if it was slow, and fail with Overloaded when the time runs out. An edge
 in every attempt, so it is created at most once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterator, Sequence

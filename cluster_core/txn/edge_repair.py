@@ -17,8 +17,6 @@ the transaction may still add or remove a half. A half whose timestamp shows tha
 it was examined is left alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -12,8 +12,6 @@ that one. So a pass stays in the term in which it began, and a job that outlasts
 learns the fate of the earlier ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Final

@@ -11,8 +11,6 @@ fails when the leader is deposed, although the next leader may commit the later 
 would then overwrite those. So if a write of its entity may follow, a log entry confirms it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import nullcontext

@@ -17,8 +17,6 @@ later, so only records count against the limit.
 A full partition refuses only the principals that hold an equal share of its records or more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

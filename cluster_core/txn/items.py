@@ -1,7 +1,5 @@
 """Messages that carry operations and transactions to their home partition, and their results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ While an undecided transaction moves a key, its owner is unknown, because the wr
 been acknowledged. The lookup therefore waits for the key's lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Final

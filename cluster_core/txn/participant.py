@@ -5,8 +5,6 @@ idempotent. A logged refusal makes every later prepare of an aborted transaction
 conflicts are settled by wait-die.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable, Sequence

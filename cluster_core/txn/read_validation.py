@@ -21,8 +21,6 @@ A segment of a large transaction locks its lists and predicates first, and check
 writes afterwards, over any number of turns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, count, islice
 from typing import Any, Final

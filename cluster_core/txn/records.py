@@ -14,8 +14,6 @@ in a store or come from such a server during an upgrade, so recovery still decid
 (``recovery.py``).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Annotated
 

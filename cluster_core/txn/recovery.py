@@ -14,8 +14,6 @@ including the coordinator itself, therefore reach the same decision.
 A new leader of the home resolves the intents of every COMMITTED record that it finds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

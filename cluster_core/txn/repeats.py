@@ -9,8 +9,6 @@ cause, such as another owner of a unique value. A new error may also be due to a
 change, so the outcomes from before it no longer count.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError, RequestError
 from cluster_core.graph.requests.operations import DeleteEdge, DeleteNode, OperationResult

@@ -13,8 +13,6 @@ All of this runs in the background. After a failure, the sweep of the current or
 the record and starts again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Collection, Sequence

@@ -1,7 +1,5 @@
 """Segmentation: decides if a statement's transaction is large, and cuts it into segments."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

@@ -16,8 +16,6 @@ or a run of resolutions. If an idempotency key puts the home on another server, 
 the write sets in pages.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Each server sweeps the groups that it leads. Every deletion goes through the gro
 replicas stay identical.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -31,8 +31,6 @@ A chunked deletion also prepares its home, whose intent locks the edges until th
 is committed either way.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import Final

@@ -14,8 +14,6 @@ entries than fit one event-loop turn. It also does so after two failed attempts,
 small writes cannot starve it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple

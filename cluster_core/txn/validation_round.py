@@ -15,8 +15,6 @@ acknowledgement barrier would hold (``replication/ack_barrier.py``).
 A round can also take claims that are free (``claims/``). It never waits for one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import count

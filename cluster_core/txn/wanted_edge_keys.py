@@ -4,8 +4,6 @@ The first attempt assumes that its keys are free. If one is not, the attempt end
 the next one takes the key from its current owner, provided that this edge no longer has it.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.partitions import Partitions
 from cluster_core.graph.evaluation.edge_keys import claimed_by_edges, displace_owners
 from cluster_core.graph.evaluation.parts import Part

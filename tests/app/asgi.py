@@ -1,7 +1,5 @@
 """ASGI by hand, where an HTTP client would hide what a test is about."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """A fake database for gateway tests that records its requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from hashlib import sha256

@@ -6,8 +6,6 @@ in its name. The user also knows their CIDs, cursors, transaction ids and idempo
 ``bolt/test_isolation.py`` does the same over Bolt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

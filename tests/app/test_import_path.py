@@ -1,7 +1,5 @@
 """Tests that child processes find a package which their parent found through ``sys.path``."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests of ``SHOW SETTINGS``, ``dbms.checkConfigValue`` and the roles in ``SHOW PROCEDURES``."""
 
-from __future__ import annotations
-
 from functools import partial
 from hashlib import sha256
 

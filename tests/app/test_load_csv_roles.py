@@ -1,7 +1,5 @@
 """Tests that ``LOAD CSV`` needs the role ``writer``, over HTTP and over Bolt."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 from neo4j import READ_ACCESS, AsyncGraphDatabase

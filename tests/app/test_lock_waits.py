@@ -1,7 +1,5 @@
 """Tests of lock waits as clients see them: listings, metrics, errors, and the limits of a key."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import AsyncExitStack, asynccontextmanager

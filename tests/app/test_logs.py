@@ -1,7 +1,5 @@
 """Tests of the log formats."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

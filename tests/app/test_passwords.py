@@ -1,7 +1,5 @@
 """Tests of passwords and privileges over HTTP, WebSocket and Bolt, and of KOTOBA_AUTH."""
 
-from __future__ import annotations
-
 import json
 import logging
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of what ends with a revocation, and with the drop of a database."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

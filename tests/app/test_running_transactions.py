@@ -1,7 +1,5 @@
 """Tests of listing and stopping statements over HTTP, Bolt and the command line."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx

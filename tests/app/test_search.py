@@ -1,7 +1,5 @@
 """Tests ``POST /v1/search`` and the Python client's ``search`` against a real server."""
 
-from __future__ import annotations
-
 import httpx
 import numpy as np
 import pytest

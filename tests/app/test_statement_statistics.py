@@ -1,7 +1,5 @@
 """Tests of the statement statistics over HTTP, Bolt and the command line."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 

@@ -1,7 +1,5 @@
 """Tests streamed Cypher results over Bolt and NDJSON, against a complete server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

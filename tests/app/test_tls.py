@@ -1,7 +1,5 @@
 """Tests of the validation and reloading of TLS files."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

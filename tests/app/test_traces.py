@@ -1,7 +1,5 @@
 """Tests of trace export settings. ``tests/process/test_traces.py`` runs a collector."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

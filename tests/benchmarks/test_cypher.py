@@ -1,7 +1,5 @@
 """Tests the Cypher benchmark's comparison and report, and runs it on a tiny graph."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.harness.cypher.statements import STATEMENTS, Statement

@@ -1,7 +1,5 @@
 """Tests the benchmark of many databases at a small size."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.scalability.databases import (

@@ -1,7 +1,5 @@
 """Tests the per-table accounting of the disk usage benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from pathlib import Path

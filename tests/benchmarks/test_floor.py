@@ -1,7 +1,5 @@
 """Tests that the skeleton servers of the baseline benchmark serve the generated load."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the growth benchmark on a very small graph."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.harness.usage import PROC

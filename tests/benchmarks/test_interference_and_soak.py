@@ -1,7 +1,5 @@
 """Tests the steady latency benchmark's schedule and reports, and runs it on a tiny graph."""
 
-from __future__ import annotations
-
 import gc
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests the graph benchmark's generator, reference model, queries and report."""
 
-from __future__ import annotations
-
 import csv
 import io
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests the load generators and the parsing of their output."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests the cluster size benchmark on small simulated clusters."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.measurements.message_cost import Idle, idle_lines, simulate, simulated_lines

@@ -1,7 +1,5 @@
 """Tests the tables and JSON of the throughput and failover report."""
 
-from __future__ import annotations
-
 import io
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """Tests the write latency breakdown."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.writes.timeline.main import measure

@@ -1,7 +1,5 @@
 """Tests the transaction benchmark's report and options, and runs it on a tiny graph."""
 
-from __future__ import annotations
-
 import pytest
 import typer
 

@@ -1,7 +1,5 @@
 """Validates the AsyncAPI document against the official schema from npm."""
 
-from __future__ import annotations
-
 import json
 
 from jsonschema import Draft7Validator

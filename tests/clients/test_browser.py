@@ -1,7 +1,5 @@
 """Tests the TypeScript client in a real browser. Skipped without ``chromium``."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

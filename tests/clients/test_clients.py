@@ -1,7 +1,5 @@
 """Tests the documented Python examples, the client packages, and that generated code is current."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

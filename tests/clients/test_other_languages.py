@@ -1,7 +1,5 @@
 """Tests the documented Go and Java examples with clients made by openapi-generator."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

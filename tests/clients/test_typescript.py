@@ -3,8 +3,6 @@
 Covers its own test suite, its README, and exactly-once behaviour while servers are killed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

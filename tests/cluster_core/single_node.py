@@ -1,7 +1,5 @@
 """Fixtures for an in-memory cluster of one server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Literal, cast

@@ -5,8 +5,6 @@ Python over the whole graph: single operations, batches and transactions, deleti
 in one step and in chunks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from random import Random

@@ -1,7 +1,5 @@
 """Tests that every size limit has an error that names it and is documented."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import fields, replace

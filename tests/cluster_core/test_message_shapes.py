@@ -1,7 +1,5 @@
 """Tests that the decoders reject peer messages with impossible values."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

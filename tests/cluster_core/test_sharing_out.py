@@ -1,7 +1,5 @@
 """Tests of the placement API on one server. Replica moves are tested in the simulator."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.cluster import KotobaCluster

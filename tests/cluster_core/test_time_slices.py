@@ -1,7 +1,5 @@
 """Records with costly values are decoded and encoded a few at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

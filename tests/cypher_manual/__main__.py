@@ -7,8 +7,6 @@ says that it must. A refusal of the whole feature does not count as such a failu
 The exit code is 1 if an example fails for a reason that the documentation does not list.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

@@ -5,8 +5,6 @@ therefore compared as its words and numbers. Their order counts, except in maps,
 lists whose order Cypher leaves open. Rows are compared as bags, since most sort keys have ties.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from functools import partial

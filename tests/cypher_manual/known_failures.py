@@ -4,8 +4,6 @@ An entry names the page, a part of the statement and a part of the failure, so i
 lines move, and does not excuse another failure of the same example.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reader for the AsciiDoc pages of Neo4j's Cypher manual: examples, their inputs and results."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that ``make manual`` accepts only the failures that the documentation explains."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cypher_manual.__main__ import main

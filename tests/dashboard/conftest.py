@@ -1,7 +1,5 @@
 """Fixtures for the dashboard tests: a real browser and a real cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final

@@ -4,8 +4,6 @@ They show a real three-server cluster with Python's standard library as its grap
 at the end one server is killed. ``test_screenshots.py`` runs this on a small scale.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import threading

@@ -1,7 +1,5 @@
 """Tests the accessibility of the dashboard pages with axe-core."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests starting, monitoring and stopping backups in the dashboard, and work on a clone."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests the dashboard's cluster page: members, partition placement and advice on issues."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

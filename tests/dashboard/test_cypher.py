@@ -1,7 +1,5 @@
 """Tests the Cypher editor, results and downloads, and the schema and activity pages."""
 
-from __future__ import annotations
-
 import csv
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests the dashboard on a new, empty cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_client import Client

@@ -1,7 +1,5 @@
 """Tests the dashboard's graph page: contents, queries, editing and live changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

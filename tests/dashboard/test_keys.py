@@ -1,7 +1,5 @@
 """Tests API key management in the dashboard, and what each role can see."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

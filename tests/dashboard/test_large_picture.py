@@ -1,7 +1,5 @@
 """Tests the dashboard's graph view with the maximum number of nodes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the dashboard while servers leave or fail, including the one that served the page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests the dashboard with arbitrary user data, also written while the page is open."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from itertools import combinations, pairwise

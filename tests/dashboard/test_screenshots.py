@@ -1,7 +1,5 @@
 """Tests that every screenshot in the documentation can be retaken, using a small graph."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

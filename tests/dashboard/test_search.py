@@ -1,7 +1,5 @@
 """Tests the dashboard's search box."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_client import Client

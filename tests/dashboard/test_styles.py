@@ -1,7 +1,5 @@
 """Tests node colours and sizes by property, bundles of relationships, and a hub's counts."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_client import Client

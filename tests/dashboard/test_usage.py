@@ -1,7 +1,5 @@
 """Tests the load charts and the server table of the cluster page, with scripted readings."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from typing import Any, Final

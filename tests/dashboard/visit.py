@@ -1,7 +1,5 @@
 """Browser driver for the dashboard tests, with checks that apply to every page."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Sequence
 from types import TracebackType

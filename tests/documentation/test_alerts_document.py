@@ -3,8 +3,6 @@
 ``timedatectl`` is tested in ``tests/installed/test_systemd.py``.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

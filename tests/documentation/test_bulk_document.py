@@ -1,7 +1,5 @@
 """Tests the commands in docs/use/import-export.md and the import in docs/start/data-model.md."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests the recipes in docs/operate/clones.md."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

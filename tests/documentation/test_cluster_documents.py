@@ -1,7 +1,5 @@
 """Tests the sessions that start, kill and replace servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests docs/internals/rust-crate.md: the output of its program, and the names that it mentions."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import fields
 from pathlib import Path

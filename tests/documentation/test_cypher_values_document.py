@@ -1,7 +1,5 @@
 """Tests that the manual lists every function and procedure, and that its examples hold."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

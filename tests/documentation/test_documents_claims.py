@@ -7,8 +7,6 @@ In a guide, a program or a block of Cypher counts as one command, which only a c
 covers. A block that no test can run follows a line such as ``<!-- needs: Kubernetes -->``.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -3,8 +3,6 @@
 The tests of each document also run the commands; this check takes only a second.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that the files, pages and anchors named in documents and in code exist."""
 
-from __future__ import annotations
-
 import os
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """Tests the examples on the pages of the HTTP API, and that they cover every endpoint."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests the commands in docs/operate/backup.md and in docs/operate/restore.md, which follows it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Tests the table of rewrite rules in docs/internals/query-engine.md against the recorded plans."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

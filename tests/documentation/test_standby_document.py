@@ -1,7 +1,5 @@
 """Tests the commands in docs/operate/standby.md, and a standby with TLS and keys."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import subprocess

@@ -1,7 +1,5 @@
 """Tests the commands in docs/operate/tls.md at the documented addresses."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Follows the tutorial and the production checklist from start to end."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Tests the examples of the README and of the pages on Cypher, search, drivers and embedding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

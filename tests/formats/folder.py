@@ -5,8 +5,6 @@ and writes everything that can be read from it to ``format-N.txt``. That text ma
 response gains a field.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import random

@@ -1,7 +1,5 @@
 """Tests that data folders written by earlier versions can still be read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the storage and wire encodings do not change by accident."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.formats.wire import KEPT, examples, fields

@@ -4,8 +4,6 @@
 compatibility with other versions (``docs/internals/formats.md``).
 """
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Iterator
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Simulated scenarios that make the servers of a small cluster use every peer RPC."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

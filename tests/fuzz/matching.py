@@ -1,7 +1,5 @@
 """Random small graphs and Cypher patterns, with a brute-force matcher as the oracle."""
 
-from __future__ import annotations
-
 import operator
 import random
 from collections.abc import Callable, Iterator

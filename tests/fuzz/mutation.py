@@ -1,7 +1,5 @@
 """Mutators for fuzzing: small random changes to valid bytes and values."""
 
-from __future__ import annotations
-
 import copy
 import random
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each fuzzer runs a fixed number of cases, unless ``KOTOBA_FUZZ_SECONDS`` sets a 
 ``KOTOBA_FUZZ_FIRST`` sets the first seed, in place of ``KOTOBA_TEST_SEED``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

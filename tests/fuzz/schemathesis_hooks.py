@@ -1,7 +1,5 @@
 """Schemathesis hooks for API rules that the schema cannot express. Its command loads this file."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Any, Final

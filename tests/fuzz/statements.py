@@ -1,7 +1,5 @@
 """Random Cypher statement generator. Most statements pass semantic analysis and are executed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

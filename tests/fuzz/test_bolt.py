@@ -4,8 +4,6 @@ No input may cause an internal error, leave the connection hanging, or return re
 valid key. The next valid client must be served.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

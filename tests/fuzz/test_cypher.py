@@ -1,7 +1,5 @@
 """Fuzzes Cypher: no statement causes an internal error, and no plan changes a result."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any, Final

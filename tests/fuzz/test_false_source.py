@@ -1,7 +1,5 @@
 """Fuzzes a primary's responses: the standby reports invalid ones and can still be emptied."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

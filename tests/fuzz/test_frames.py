@@ -3,8 +3,6 @@
 The only permitted errors are those for unreadable input, and the server must still accept writes.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Fuzzes the HTTP API: no status 500, no hang, and the next valid request succeeds."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -3,8 +3,6 @@
 The receiving server must still serve writes and reads, and must log no internal error.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

@@ -1,7 +1,5 @@
 """Tests a server with TLS and API keys against the OpenAPI document, using Schemathesis."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

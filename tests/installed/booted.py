@@ -4,8 +4,6 @@ The container sees the host's files through an overlay that is discarded at the 
 the host's services or network and cannot set the clock. It runs under its own control group.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

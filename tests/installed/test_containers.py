@@ -5,8 +5,6 @@ and volumes are not touched. The image ``kotoba-db-cluster`` is built too, and t
 must be free.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

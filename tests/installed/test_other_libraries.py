@@ -4,8 +4,6 @@ They use the current releases, so a new release can change their verdict. uv res
 would download every wheel to do so.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

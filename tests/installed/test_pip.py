@@ -4,8 +4,6 @@ They run with the system's Python and fetch all libraries from their registries,
 ``constraints.txt``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ The other two servers are plain processes in that container. Each test starts wi
 running in a healthy cluster, and all but the last leave it that way.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@
 release may change. Each version is installed into a temporary folder that shadows the pinned one.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import subprocess

@@ -3,8 +3,6 @@
 It has no nodes. ``kubelet.py`` runs the pods of a namespace.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -5,8 +5,6 @@ specification, a network namespace, and another address than its predecessor. It
 status. There is no image, so mount paths are replaced with local folders, and the user stays root.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -3,8 +3,6 @@
 Commands get a kubeconfig with only that context, so none can reach the user's current one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

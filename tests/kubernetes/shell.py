@@ -1,7 +1,5 @@
 """An operator's shell, which has the chart and knows no cluster but the test's."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -4,8 +4,6 @@ To keep tests short, it scrapes every second, and its alerts fire without delay 
 ``WINDOW``.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Sequence

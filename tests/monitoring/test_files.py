@@ -1,7 +1,5 @@
 """Tests that ``monitoring/``, the pages on monitoring and the exported metrics agree."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

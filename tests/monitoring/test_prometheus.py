@@ -3,8 +3,6 @@
 Grafana itself is not needed: its queries are read from the dashboard file.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``python -m tests.oracle``: send the same statements to Neo4j and to Kotoba, and compare."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

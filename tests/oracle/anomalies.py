@@ -4,8 +4,6 @@ The selection follows Martin Kleppmann's Hermitage (https://github.com/ept/hermi
 schedule starts with two accounts: 1 has a balance of 100, and 2 of 200.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Values stay as Bolt sent them, because the driver's own types cannot hold extrem
 becomes a map with one key: ``{"$Date": [19782]}``, ``{"$Node": [labels, properties]}``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple

@@ -7,8 +7,6 @@ Two forms are left out, whose order in Neo4j is an accident of its plan: ``UNWIN
 which reads one row ahead, and a creation between writes, which often gets an ``Eager`` operator.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What the oracle sends. A case starts from its own graph, so cases are independent."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple

@@ -3,8 +3,6 @@
 In a template, ``;;`` separates the statements of an explicit transaction.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Compares two outcomes of a case. Values are compared by ``repr``: 1 is neither 1.0 nor true."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Runs a server that compiles every read that it can, with the arguments of ``kotoba-cluster``."""
 
-from __future__ import annotations
-
 from kotoba_server.cli import server
 from tests.simulation.harness.forced_compilation import forced_compilation
 

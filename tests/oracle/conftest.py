@@ -1,7 +1,5 @@
 """A real Neo4j and a Kotoba server, side by side."""
 
-from __future__ import annotations
-
 import pytest
 from neo4j import GraphDatabase
 

@@ -1,7 +1,5 @@
 """The corpora. Each is a function from a random generator to cases, in random order."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs cases on a server over Bolt, and restores the graph only after a case has changed it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Arguments for the corpus of functions, and their forms as literals and as parameters."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from math import inf, nan

@@ -1,7 +1,5 @@
 """Corpus: the equivalent forms with which the optimizer is tested."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A template has a ``§`` for each argument. Every seed tries all combinations of 
 values, and each argument with null and with wrong types. Random ordinary values are mixed in.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product

@@ -1,7 +1,5 @@
 """Corpus: the fuzzer's statements. Their results depend on the plan, so they are only explained."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ No expression can fail, floats add exactly, and lists are collected in sorted or
 - ``;`` brings the new variables before it into scope.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.oracle.templates import lines

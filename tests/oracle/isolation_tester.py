@@ -8,8 +8,6 @@ Cypher, and the gauge ``kotoba_lock_waiters`` for JSON batches. A wait counts on
 is idle in a transaction. Any other ends by itself, as a deadlock does.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

@@ -5,8 +5,6 @@ which keeps the number of rows near that of the nodes. A join on a property uses
 index, and one on an expression a hash table. Writes are followed by a read, and then rolled back.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """The known differences, each with its row of "What differs from Neo4j"."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.oracle import known_functions, known_statements, known_values

@@ -3,8 +3,6 @@
 Each rule looks at one row of a result, with the arguments that it was computed from.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The known differences of clauses, schema commands and notifications."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 One row often has several, so rows are compared after all masks that apply to their statement.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ A program's statements form one case, and each commits by itself. Those that nee
 describe the server are left out, and constants replace the clock and random values.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import select

@@ -1,7 +1,5 @@
 """Corpus: the clauses of Cypher 25, composed at random around the phrases of ``grammar.py``."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Corpus: the functions and arguments that Cypher 25 has added. Neo4j 5 has none of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from random import Random

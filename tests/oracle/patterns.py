@@ -1,7 +1,5 @@
 """Corpus: random patterns on random small graphs, with loops and values of mixed types."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Corpora: random reads, writes and explicit transactions on random social graphs."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import re

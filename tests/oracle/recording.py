@@ -1,7 +1,5 @@
 """Neo4j's outcomes, kept in SQLite by version and case or schedule. Runs may share the file."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """Groups differences by kind, and shows the shortest samples of each."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

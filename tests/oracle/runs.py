@@ -1,7 +1,5 @@
 """Starts the servers, and runs cases on them."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -16,8 +16,6 @@ A lost update, for example::
 :mod:`tests.oracle.isolation_tester` runs a schedule, and returns its trace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Neo4j Community has only uniqueness constraints, so the other kinds are not compared.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Corpus: reads by key with hops and subqueries, in the shapes that object mappers send."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

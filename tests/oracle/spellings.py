@@ -1,7 +1,5 @@
 """Corpus: composed spellings of conditions, in which null, NaN and mixed types decide."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

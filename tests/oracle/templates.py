@@ -1,7 +1,5 @@
 """Statement templates. ``«a¦b»`` stands for one of its alternatives, and may be nested."""
 
-from __future__ import annotations
-
 import random
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks each column of the manual's table of isolation anomalies against a real server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.documents import ROOT

@@ -1,7 +1,5 @@
 """Tests the oracle's comparison, recording and corpora, without a server."""
 
-from __future__ import annotations
-
 import math
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Compares every full-text analyzer, and the scores of fuzzy words, with a real Neo4j."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -1,7 +1,5 @@
 """Checks the expected GQL statuses of common errors with the newest release of Neo4j."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.neo4j_server import NEWEST

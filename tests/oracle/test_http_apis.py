@@ -3,8 +3,6 @@
 Ids, bookmarks, times, plans and the wording of messages may differ.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Compares every ``SHOW`` listing of Neo4j Community with that of a real Neo4j."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 

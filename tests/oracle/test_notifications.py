@@ -1,7 +1,5 @@
 """Compares the notifications about mistakes with those of a real Neo4j, field by field."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cluster_core.cypher.binder.test_mistakes import CASES, MARK, PARAMETERS

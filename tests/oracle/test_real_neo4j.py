@@ -1,7 +1,5 @@
 """Compares a sample with a real Neo4j, and shows that faults planted in the engine are caught."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

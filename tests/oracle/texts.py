@@ -1,7 +1,5 @@
 """Short texts for each full-text analyzer, separated by bars."""
 
-from __future__ import annotations
-
 from typing import Final
 
 __all__ = ["COMMON", "TEXTS"]

@@ -3,8 +3,6 @@
 Planning is nearly all of Neo4j's cost, and it plans the variants of a case only once.
 """
 
-from __future__ import annotations
-
 import ast
 import random
 import re

@@ -1,7 +1,5 @@
 """A workload of ``UNWIND`` batches over Bolt, each of which must commit entirely or not at all."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The client threads of a workload."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator

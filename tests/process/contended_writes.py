@@ -4,8 +4,6 @@ Some increment one counter, and some MERGE the same new keys. The others link, u
 the nodes in a few slots. A replacement deletes the node with its relationships.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import Counter

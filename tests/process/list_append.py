@@ -5,8 +5,6 @@ history, and a read names the version that it saw. Appends create a list with ME
 or by a plain index. The keys move on as transactions commit, so that such creations keep racing.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """Real servers in network namespaces, whose links a test can cut."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

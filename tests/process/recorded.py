@@ -4,8 +4,6 @@ Each client is sequential, picks a random server for each attempt, and retries w
 Idempotency-Key. The history is checked like those of the simulator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Tests backups of real servers to S3."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from itertools import pairwise

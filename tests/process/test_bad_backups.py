@@ -3,8 +3,6 @@
 Each failure must produce a one-sentence error and do no harm.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

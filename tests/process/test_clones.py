@@ -1,7 +1,5 @@
 """Tests a clone on three real servers, beside a writer and without the server that began it."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

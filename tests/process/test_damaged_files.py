@@ -1,7 +1,5 @@
 """Tests file corruption on real servers: self-repair with three, manual recovery with one."""
 
-from __future__ import annotations
-
 import random
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests rotation of the cluster secret and of certificates on running servers."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests a server with a low file descriptor limit under many idle connections."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterator

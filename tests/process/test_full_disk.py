@@ -1,7 +1,5 @@
 """Tests a real server on a full disk, using a small tmpfs."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests linearizability while a real cluster grows from one server to five and shrinks to three."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Final

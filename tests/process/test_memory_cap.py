@@ -1,7 +1,5 @@
 """Tests a real server with default settings under a memory cap, with every kind of load at once."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Tests that concurrent imports of the same keys create no duplicates while leaders are killed."""
 
-from __future__ import annotations
-
 import csv
 import itertools
 import subprocess

@@ -1,7 +1,5 @@
 """Tests the options for orchestrators together: routing, a second certificate, guarded stops."""
 
-from __future__ import annotations
-
 import pytest
 from neo4j import GraphDatabase, TrustCustomCAs
 

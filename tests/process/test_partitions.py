@@ -1,7 +1,5 @@
 """Tests linearizability under network partitions, with real servers in network namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -4,8 +4,6 @@ Each data folder is an ext4 image. A copy of an image lacks what is only in the 
 file system, as a disk does after a power cut. A disk's own cache and torn sectors are not modelled.
 """
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path

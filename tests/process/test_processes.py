@@ -1,7 +1,5 @@
 """Tests ``--processes``, which runs several servers on one machine, with real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

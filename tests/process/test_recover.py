@@ -1,7 +1,5 @@
 """Tests recovery from quorum loss on real servers, by docs/operate/disaster-recovery.md."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

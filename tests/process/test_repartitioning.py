@@ -1,7 +1,5 @@
 """Changes the partition count from 64 to 12 and back as the manual says, under a driver's load."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests restoring a backup of three real servers into five with twice as many partitions."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

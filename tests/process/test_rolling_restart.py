@@ -4,8 +4,6 @@
 in virtual time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Tests a real cluster whose graph exceeds the cache's budget while it grows from three to six."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -3,8 +3,6 @@
 ``KOTOBA_SOAK_SECONDS`` sets the minimum duration; ``make soak`` runs for a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Tests that real servers export traces to the collector set by the OpenTelemetry variables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread

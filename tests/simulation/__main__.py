@@ -8,8 +8,6 @@
 --first 4711            replay one seed
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

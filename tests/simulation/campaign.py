@@ -1,7 +1,5 @@
 """Simulation campaigns: run many seeds in worker processes and report progress and failures."""
 
-from __future__ import annotations
-
 import gc
 import shlex
 import time

@@ -4,8 +4,6 @@
 case becomes too slow, shorten or replace it.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 __all__ = ["GATE_CASES", "GUARANTEES"]

@@ -1,7 +1,5 @@
 """One randomized simulation run: workloads under fault injection, recovery, then final checks."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Callable, Collection, Coroutine, Sequence

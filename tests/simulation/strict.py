@@ -8,8 +8,6 @@ low timestamp in another partition. No snapshot may show the second without the 
 *Lookers* read all vertices in one snapshot. Walkers also read single vertices between their writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import dataclass, field, replace

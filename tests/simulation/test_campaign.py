@@ -1,7 +1,5 @@
 """Tests of simulation campaigns (`make sim`, `make sim-ci`): replay commands, regression seeds."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the simulator's import layers: imports go one way, and no module imports a test."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 from typing import Final

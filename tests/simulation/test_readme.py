@@ -1,7 +1,5 @@
 """Tests of the examples in the simulator's README: the scenario passes and detects the mutant."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -10,8 +10,6 @@ are keys of their own.
 This file imports nothing from ``tests``, so that it also runs as a script on an earlier release.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import enum

@@ -6,8 +6,6 @@ listed in ``failing.txt``. Any other failure fails the run, and so does a listed
 passes.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

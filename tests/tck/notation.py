@@ -4,8 +4,6 @@ Expected and actual values are converted to a canonical text, in which 1 differs
 order of keys and labels is ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

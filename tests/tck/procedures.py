@@ -1,7 +1,5 @@
 """Registers the procedures that TCK scenarios declare. Each returns rows from a table."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Loads the scenarios from the TCK's feature files and expands scenario outlines."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that the TCK runner fails a scenario on any deviation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

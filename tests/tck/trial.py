@@ -4,8 +4,6 @@ Side effects are counted with JSON queries before and after the statement, not t
 statement's own counters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from contextlib import ExitStack, suppress

@@ -10,8 +10,6 @@ so an authenticated client may read at any rate above zero. And drivers give up 
 so NOOP chunks are sent while a request is being received or executed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

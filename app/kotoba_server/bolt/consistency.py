@@ -8,8 +8,6 @@ In write mode the server cannot know whether a later statement will write. Its s
 applies only to read mode, and a transaction that asks for causal reads itself is read-only.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """Bolt FAILURE metadata: Neo4j's status code and the GQL status of an error."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cluster_core.errors import KotobaError

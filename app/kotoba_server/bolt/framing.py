@@ -1,7 +1,5 @@
 """Bolt framing: version negotiation and message chunking. This module does no I/O."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ that chain. It always ends with the class of the error's code, such as ``42000``
 is in no table has only that.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseNotFound

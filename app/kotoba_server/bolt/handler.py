@@ -4,8 +4,6 @@ Authorization is shared with HTTP (:mod:`kotoba_server.gateway.access`) and repe
 message, so after a revocation a client can neither send requests nor commit an open transaction.
 """
 
-from __future__ import annotations
-
 from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Unused fields are ignored, as the protocol requires.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Literal, NoReturn

@@ -5,8 +5,6 @@ event loop and a deep one cannot overflow the call stack. Each is one loop, beca
 takes longer than a typical value.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from itertools import chain, repeat

@@ -1,7 +1,5 @@
 """Open Bolt results: the rows that a client has not pulled yet, and their RECORD messages."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Sequence
 from itertools import chain, repeat

@@ -1,7 +1,5 @@
 """Routing tables, for the ROUTE message and for the procedure that drivers call before Bolt 4.3."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

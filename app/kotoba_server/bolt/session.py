@@ -15,8 +15,6 @@
    authentication.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, auto
 from typing import Final
 

@@ -5,8 +5,6 @@ the application: a value that is no trace context is ignored. A span holds no li
 error message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Bolt SUCCESS metadata: the server's greeting and result summaries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 

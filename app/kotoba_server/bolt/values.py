@@ -4,8 +4,6 @@ An element id is the CID; the integer id is defined in :mod:`cluster_core.cypher
 Bolt has no link type, so a link is sent as the text of its CID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

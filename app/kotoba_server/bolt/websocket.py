@@ -9,8 +9,6 @@ Input is unframed in slices, and only while the connection reads. A flood of tin
 neither stalls the event loop nor gets past backpressure.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus

@@ -5,8 +5,6 @@ declare options and help, one subject each; :mod:`kotoba_server.cli.commands` im
 commands.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

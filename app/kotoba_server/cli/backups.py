@@ -1,7 +1,5 @@
 """Options and help of ``kotoba backup``, ``kotoba backups`` and ``kotoba verify``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

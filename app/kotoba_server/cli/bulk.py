@@ -1,7 +1,5 @@
 """Help of ``kotoba import`` and ``kotoba export``."""
 
-from __future__ import annotations
-
 import typer
 
 from kotoba_server.cli.exports.options import ExportOptions

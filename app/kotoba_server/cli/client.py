@@ -1,7 +1,5 @@
 """Options and help of ``kotoba``, the client, and the registration of its subcommands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """The top-level command group of ``kotoba``: its global options, and its list of commands."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Sequence
 from typing import Any, Final

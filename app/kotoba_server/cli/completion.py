@@ -5,8 +5,6 @@ help after a tab. This is Typer's protocol for fish. Typer's own scripts are not
 script a URL ends all completion, because bash splits words at colons.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Annotated, Any, Final, Literal
 

@@ -1,7 +1,5 @@
 """Options and help of ``kotoba indexes``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

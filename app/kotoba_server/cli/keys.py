@@ -1,7 +1,5 @@
 """Options and help of ``kotoba keys``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

@@ -1,7 +1,5 @@
 """Translates the options of ``neo4j-admin database import`` to those of ``kotoba import``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

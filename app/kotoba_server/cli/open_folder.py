@@ -1,7 +1,5 @@
 """``kotoba open``: holds a folder open for the dashboard and for other programs."""
 
-from __future__ import annotations
-
 import shlex
 import signal
 import time

@@ -1,7 +1,5 @@
 """Options and help texts that several commands share, and the Typer application factory."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The encoding of the standard streams: the locale must neither end a command nor garble data."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

@@ -1,7 +1,5 @@
 """Options and help of ``kotoba-cluster recover``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Final
 

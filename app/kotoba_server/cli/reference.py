@@ -1,7 +1,5 @@
 """Generator of the command-line reference, ``docs/reference/cli.md``. Run it as a module."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Options and help of ``kotoba restore``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

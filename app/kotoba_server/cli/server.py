@@ -1,7 +1,5 @@
 """Options and help of ``kotoba-cluster``: a server, ``dev``, ``test``, ``certs`` and ``demo``."""
 
-from __future__ import annotations
-
 import inspect
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_args, get_origin

@@ -1,7 +1,5 @@
 """Options and help of ``kotoba transactions``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

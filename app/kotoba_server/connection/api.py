@@ -3,8 +3,6 @@
 Only requests that are safe to repeat may use it, such as reads and writes with an Idempotency-Key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Connection setup: chooses the server, database, credentials and trusted authorities."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

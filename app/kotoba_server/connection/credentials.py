@@ -1,7 +1,5 @@
 """The process-wide credentials, which are sent with every request: an API key, or a user's."""
 
-from __future__ import annotations
-
 import getpass
 import warnings
 from typing import TypedDict

@@ -4,8 +4,6 @@ A suggested command repeats the options that chose the cluster, the credentials 
 Without them it would act on ``neo4j`` of the local cluster.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ orjson reads an integer beyond 64 bits as a float, and keeps the last value of a
 HTTP API refuses both, so input that is parsed before it is sent must be refused here.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

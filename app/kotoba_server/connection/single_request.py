@@ -1,7 +1,5 @@
 """Single requests to one server without retries, server probes, and one-line error messages."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Mapping, Sequence

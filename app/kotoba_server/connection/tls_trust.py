@@ -1,7 +1,5 @@
 """TLS trust store of the commands: the system's certificate authorities, and ``--tls-ca``."""
 
-from __future__ import annotations
-
 import ssl
 from functools import cache
 from pathlib import Path

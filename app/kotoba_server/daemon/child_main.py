@@ -1,7 +1,5 @@
 """Entry point of the child of ``standalone/child.py``. Its argument names a module here."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from importlib import import_module

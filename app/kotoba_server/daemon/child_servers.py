@@ -1,7 +1,5 @@
 """The child's side of ``standalone/child.py``: its pipes, and servers on free loopback ports."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Composition root: builds one server from its settings, and runs it in the current event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

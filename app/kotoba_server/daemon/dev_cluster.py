@@ -5,8 +5,6 @@ that only the parent holds: when the parent ends in any way, including SIGKILL, 
 the server stops.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

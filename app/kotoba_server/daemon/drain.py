@@ -4,8 +4,6 @@ The server hands over its leaderships first, so that no redirect leads to it. It
 work, but keeps its HTTP port open for its peers and for the requests of open transactions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final

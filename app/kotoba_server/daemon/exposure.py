@@ -1,7 +1,5 @@
 """Exposure checks: the protections that a server needs to listen beyond the loopback interface."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import ip_address
 

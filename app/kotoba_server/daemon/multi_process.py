@@ -4,8 +4,6 @@ Each process is a complete server with its own name, ports and folder. The clust
 they share a zone (``cluster_core/topology/placement/zones.py``).
 """
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

@@ -3,8 +3,6 @@
 Its one request is a ``_Request``, and its reply a ``Manifest`` or an error.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

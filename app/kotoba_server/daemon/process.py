@@ -1,7 +1,5 @@
 """The process of one server: its limits, data folder, logs, event loop and signals."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """The resident memory of this process, for the memory budget, and the tuning of its allocator."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

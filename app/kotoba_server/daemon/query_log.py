@@ -1,7 +1,5 @@
 """Opens the outputs of the query log that a server's settings name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -3,8 +3,6 @@
 Each request starts or stops the server with a number. The process exits at the end of its input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Server main loop of ``kotoba-cluster``: startup, and graceful shutdown on a signal."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -5,8 +5,6 @@ not answer yet makes progress by using CPU time or writing to its log. One that 
 even when it is stuck, so it makes progress only by giving a new reason for not being ready.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

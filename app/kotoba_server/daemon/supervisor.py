@@ -6,8 +6,6 @@ others keep running. If one fails on its first start, all stop, because an opera
 read the error. At a stop, the pipes close once all servers have drained.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """systemd readiness and status notification for units of ``Type=notify`` (sd_notify(3))."""
 
-from __future__ import annotations
-
 import os
 import socket
 

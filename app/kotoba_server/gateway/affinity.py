@@ -7,8 +7,6 @@ address. So impersonation, read policies, limits and the query log need no speci
 Drivers echo the owner's name in a header. For other clients, all servers are asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Importing this module builds every route, which is a quarter of a server's start.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from fastapi import Depends, FastAPI, Request, Response

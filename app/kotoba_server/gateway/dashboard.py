@@ -4,8 +4,6 @@ The sources are in ``clients/dashboard``. Installation and ``make dashboard`` bu
 ``page`` from them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ Each handler takes a raw ASGI request and does its own validation: media type, b
 parameters and headers. The fast path and the FastAPI endpoint of a route call the same handler.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, cast
 

@@ -12,8 +12,6 @@ Admission resolves an alias, and leaves the result in ``Caller.database``. A ref
 about which databases and aliases exist.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ driver names the address of its URL to whichever server it asks, also after that
 as with published container ports. Only a client that dials the server's internal host stays there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ HTTP drivers and browsers fetch it from ``/`` before they sign in, so it is publ
 more than Neo4j's does. With providers, the Bolt port serves it too.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any
 

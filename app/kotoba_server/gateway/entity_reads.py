@@ -1,7 +1,5 @@
 """Reads of entities and blocks by CID: builds the query and renders its result."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Coroutine
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Chooses the format of an error response: Neo4j's in its APIs, else a problem document."""
 
-from __future__ import annotations
-
 from starlette.types import Scope
 
 from kotoba_server.gateway.access import caller_of

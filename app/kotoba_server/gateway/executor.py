@@ -11,8 +11,6 @@ encodes results and errors. The executor authorizes, logs, audits, runs and canc
 and knows whether a failure may have committed. :class:`Dialect` lists where protocols differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple

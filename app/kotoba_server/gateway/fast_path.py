@@ -6,8 +6,6 @@ calls the same handler. That endpoint serves requests that miss the fast path, f
 another application mounts the gateway under a prefix.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

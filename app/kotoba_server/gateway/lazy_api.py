@@ -1,7 +1,5 @@
 """Lazy loading of the FastAPI application, which Bolt and the fast path do not need."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final

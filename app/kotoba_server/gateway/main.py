@@ -9,6 +9,7 @@ Requests from other servers (``/internal/``) are passed to the peer transport, w
 them itself.
 """
 
+# Public signatures name types that are imported lazily. `inspect.signature` would evaluate them.
 from __future__ import annotations
 
 import asyncio

@@ -5,8 +5,6 @@ locks that a single thread does not need, so that library only renders the text.
 ``docs/operate/monitoring.md`` says which values to alert on.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

@@ -5,8 +5,6 @@ so one that its client abandons ends at its timeout. An impersonation lasts for 
 transaction, on whichever route it continues.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Run it with ``python -m kotoba_server.gateway.openapi_export``.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

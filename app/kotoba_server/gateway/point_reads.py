@@ -5,8 +5,6 @@ errors: an unusual request, or a node that is not found at the first attempt, co
 normal path.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from time import perf_counter
 from typing import Any, Final, Protocol

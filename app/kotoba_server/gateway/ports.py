@@ -1,7 +1,5 @@
 """Database interface of the gateway, implemented by ``KotobaCluster`` and by a fake in tests."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, Protocol, Self
 

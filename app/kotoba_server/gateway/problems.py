@@ -4,8 +4,6 @@ The database raises :class:`~cluster_core.errors.KotobaError`. Any other excepti
 traceback is logged under an id, and the client receives only that id.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from secrets import token_hex

@@ -1,7 +1,5 @@
 """Serves the files of a folder, alike with every supported release of Starlette."""
 
-from __future__ import annotations
-
 import os
 
 from starlette.staticfiles import StaticFiles

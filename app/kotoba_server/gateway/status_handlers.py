@@ -3,8 +3,6 @@
 They need no FastAPI, so a server can respond before it has loaded that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Transaction options: what a client asks of a transaction, in terms that all protocols share."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ too. The number of clients is therefore limited, and at the limit the longest-id
 evicted. Peers do not count, so they can connect even when there are too many clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

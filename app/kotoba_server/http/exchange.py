@@ -6,8 +6,6 @@ application. Anything unusual is left to uvicorn: a chunked body, ``Expect``, a 
 extra whitespace, or pipelined requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import lru_cache

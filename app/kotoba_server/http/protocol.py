@@ -8,8 +8,6 @@ a fast network the second system call costs as much as all our own work on a sma
 (measured: 10 of 60 µs) and wakes the client twice, so both are sent in one write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -3,8 +3,6 @@
 It installs no signal handlers and does not configure logging.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

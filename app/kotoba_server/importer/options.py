@@ -1,7 +1,5 @@
 """The options of ``kotoba import``, in the order of its help."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Progress display on stderr: a bar on a terminal, otherwise periodic lines."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

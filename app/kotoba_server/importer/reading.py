@@ -4,8 +4,6 @@ Memory is bounded by the longest row. An unreadable row becomes a :class:`BadRow
 continues.
 """
 
-from __future__ import annotations
-
 import io
 from bisect import bisect_left
 from collections.abc import Iterator

@@ -29,8 +29,6 @@ response with the secret that the request used.
 Without a secret the same protocol runs with a publicly known key and authenticates nothing.
 """
 
-from __future__ import annotations
-
 import hmac
 from functools import cached_property, lru_cache
 from hashlib import scrypt, sha256

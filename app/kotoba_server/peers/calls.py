@@ -1,7 +1,5 @@
 """Authenticated RPC client: signs each request to a peer and verifies the response."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from typing import Final

@@ -5,8 +5,6 @@ seconds to fail. libuv resolves two names at a time, even for callers that have 
 live peers, and process exit, would wait behind them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

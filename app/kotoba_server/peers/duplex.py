@@ -9,8 +9,6 @@ A stream has a connection of its own, and an endless chunked body that its sourc
 the socket: an iterator would cost a task switch for each chunk. Calls reuse idle connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

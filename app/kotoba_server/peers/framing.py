@@ -3,8 +3,6 @@
 This module does no I/O. An empty frame is a keep-alive and is not delivered.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.errors import TooLarge

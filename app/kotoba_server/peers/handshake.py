@@ -1,7 +1,5 @@
 """Wire format of the peer handshake: paths, hello messages and problem documents."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import httpx

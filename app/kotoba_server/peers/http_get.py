@@ -4,8 +4,6 @@ It uses httpx's bare transport, which follows no redirect, takes no proxy or cre
 environment, keeps no cookies and logs no URL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator

@@ -14,8 +14,6 @@
   during that wait, so it does not delay a failover.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hmac

@@ -7,8 +7,6 @@ Every response to such a request, an error included, carries a proof in return (
 Statuses, headers and error bodies are wire format: servers of other versions depend on them.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ It contacts only the configured primary addresses, uses no proxy from the enviro
 redirect, so the key is sent nowhere else.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from pathlib import Path

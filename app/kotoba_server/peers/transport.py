@@ -17,8 +17,6 @@ address; then each port serves only its own paths. With TLS peers always have a 
 and both sides present a server certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets

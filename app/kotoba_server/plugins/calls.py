@@ -4,8 +4,6 @@ A plugin reaches the graph only through its arguments and dynamic Cypher. So the
 memory limit and privileges apply, those of a restricted user too, and only writes are replicated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress

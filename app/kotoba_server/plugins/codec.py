@@ -4,8 +4,6 @@ A plugin can return only elements that the same call has received. One that it h
 earlier call may belong to another database, or be hidden from this caller.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from itertools import chain
 from typing import Final

@@ -7,8 +7,6 @@ would wait for workers that their own callers hold.
 A worker starts in a task of its own, since loading a model may outlast a statement's timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter, deque

@@ -5,8 +5,6 @@ A worker prints its stack when it crashes or gets ``SIGUSR1``, and then ends. So
 loop and a leak all have a file and a line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

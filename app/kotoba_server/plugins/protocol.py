@@ -14,8 +14,6 @@ The statement of a ``Run`` may call plugins itself, so a worker serves other cal
 Elements travel to the worker as copies, and return as their ids.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Reads the folder of the plugins, and registers what they declare for the whole process."""
 
-from __future__ import annotations
-
 import codecs
 from hashlib import sha256
 from pathlib import Path

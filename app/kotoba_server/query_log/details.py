@@ -1,7 +1,5 @@
 """Details of a request that its text or path does not show. They hold names, and never values."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

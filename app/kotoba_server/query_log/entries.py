@@ -6,8 +6,6 @@ reports the end, which for a streamed result comes long after the first rows. An
 arrives through :meth:`Entry.end`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

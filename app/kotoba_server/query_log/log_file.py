@@ -4,8 +4,6 @@ A regular file is reopened for each batch, so external rotation needs no signal.
 because its reader would take a close for the end.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

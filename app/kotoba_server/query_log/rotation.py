@@ -3,8 +3,6 @@
 Only files with such names are ever deleted, so those of other servers and of logrotate are safe.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta

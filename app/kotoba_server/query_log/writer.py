@@ -3,8 +3,6 @@
 Lines stay queued until they are written; ``logging``'s handlers would drop them after an error.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import select

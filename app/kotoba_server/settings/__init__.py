@@ -12,8 +12,6 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 - ``reference.py``: the generator of ``docs/configuration.md``.
 """
 
-from __future__ import annotations
-
 from kotoba_server.client_settings import VARIABLES_ONLY, ClientSettings, SettingError, option_of
 from kotoba_server.settings.core import description_of, subject_of
 from kotoba_server.settings.loading import child_environment, load_settings, variables_of

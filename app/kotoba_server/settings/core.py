@@ -4,8 +4,6 @@ The configuration's dataclasses declare each with its type, default, description
 :func:`config_with` stores its value there.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The server's settings as Cypher shows them: ``SHOW SETTINGS`` and ``dbms.checkConfigValue``."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final, Literal, get_args, get_origin

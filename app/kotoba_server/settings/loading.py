@@ -1,7 +1,5 @@
 """Loading of settings from the command line and the environment, and their export to a child."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The memory that this process may use, and the default memory budget."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The server's settings model: process settings, cross-field validation and derived values."""
 
-from __future__ import annotations
-
 import os
 from functools import cached_property
 from hashlib import sha256

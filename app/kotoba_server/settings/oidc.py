@@ -4,8 +4,6 @@ An unknown key is an error, because ignoring a restriction such as ``require_loc
 admit strangers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from hashlib import sha256

@@ -3,8 +3,6 @@
 It refuses what Java would silently change: a repeated key, and a backslash before a letter.
 """
 
-from __future__ import annotations
-
 import re
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator

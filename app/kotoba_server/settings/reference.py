@@ -1,7 +1,5 @@
 """Generator of the settings reference, ``docs/configuration.md``."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from itertools import chain
 from typing import Any

@@ -1,7 +1,5 @@
 """Uniform settings: those that must be equal on all servers, which ``kotoba issues`` compares."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any, Final
 

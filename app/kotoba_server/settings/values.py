@@ -1,7 +1,5 @@
 """Parsers and validators of single setting values. Each raises ValueError for a bad value."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from ipaddress import ip_network

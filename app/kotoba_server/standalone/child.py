@@ -1,7 +1,5 @@
 """A child process that runs servers. Each request and reply is a line of JSON on a pipe."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

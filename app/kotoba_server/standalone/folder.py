@@ -18,8 +18,6 @@ File         Locked by                 Meaning
 ===========  ========================  ==========================================================
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

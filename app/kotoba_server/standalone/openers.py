@@ -3,8 +3,6 @@
 Every method may raise CannotOpen. ``folder.py`` has the protocol among the openers of one folder.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The settings of a standalone server: its defaults, and those that an opener may choose."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from difflib import get_close_matches

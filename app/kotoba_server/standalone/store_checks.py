@@ -1,7 +1,5 @@
 """Decides whether a folder may be opened. Each check only reads, and raises CannotOpen."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress

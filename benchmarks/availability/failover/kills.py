@@ -1,7 +1,5 @@
 """Repeated failover benchmark: write outage and number of elections after each kill -9."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

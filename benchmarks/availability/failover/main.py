@@ -3,8 +3,6 @@
 ``python -m benchmarks failover``
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import asdict

@@ -4,8 +4,6 @@ A client retries a failed request on the next server with the same Idempotency-K
 lost once it has failed on every server. The gap is the longest time without an acknowledged write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

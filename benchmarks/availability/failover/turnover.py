@@ -1,7 +1,5 @@
 """Membership change benchmark: from one server to three, to five and to three, under load."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The probes run only inside ``with probed()``, so preparation does not dilute their latencies.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """``python -m benchmarks interference``: the latency of short statements beside long work."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator, Mapping

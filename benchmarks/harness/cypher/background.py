@@ -1,7 +1,5 @@
 """Single writes at a fixed rate, in a process that does not share the GIL with the timed reads."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The interface of a database under test, and the clients for those that are servers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from http.client import HTTPConnection

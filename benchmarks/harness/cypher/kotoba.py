@@ -1,7 +1,5 @@
 """Kotoba under test: a local cluster with three replicas, and strong reads."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Neo4j needs Maven and a JDK. For the others: ``pip install ladybug arcadedb-embedded``.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

@@ -4,8 +4,6 @@ Latency counts from the scheduled moment, so a stall counts against every reques
 All clients use the first server, where they compete with the load. Nothing is retried.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The benchmark's graph: customers who purchase and review products, generated from a seed."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

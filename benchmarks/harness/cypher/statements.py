@@ -3,8 +3,6 @@
 No pattern can match one relationship twice, because Ladybug would allow that and Cypher does not.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, NamedTuple
 

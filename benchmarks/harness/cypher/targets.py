@@ -1,7 +1,5 @@
 """The databases under test: each is started, loaded and indexed, and then serves Bolt."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass

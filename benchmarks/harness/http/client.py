@@ -3,8 +3,6 @@
 ``python -m benchmarks.harness.http.client URL CONNECTIONS SECONDS MODE SEED [NAMES]``
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Failover benchmark: how long writes are unavailable after the leader is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """Runs load generators in separate processes: wrk if installed, otherwise the Python client."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 import shutil

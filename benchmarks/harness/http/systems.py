@@ -1,7 +1,5 @@
 """The systems under test, Kotoba and etcd: three local processes each, behind one interface."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

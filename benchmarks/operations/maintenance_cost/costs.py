@@ -6,8 +6,6 @@ saving a search index, counts for a later step. Memory and disk are sampled. So 
 because the speed of a machine changes over hours.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -4,8 +4,6 @@ Every value is a function of its row's number. Any part of a table can thus be c
 neither the files nor the expected answers need the graph in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import chain

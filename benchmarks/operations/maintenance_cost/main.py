@@ -1,7 +1,5 @@
 """Runs the steps that have not ended yet, and reports the costs of all."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Progress of the steps that run no command: what the server reports, as an operator would ask."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

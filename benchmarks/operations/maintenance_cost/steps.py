@@ -1,7 +1,5 @@
 """The steps, in order. Each checks its answers, returns its rows, and can be repeated."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import closing

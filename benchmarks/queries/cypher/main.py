@@ -1,7 +1,5 @@
 """Command line of the Cypher benchmark: ``make bench-cypher``."""
 
-from __future__ import annotations
-
 import logging
 import tempfile
 from pathlib import Path

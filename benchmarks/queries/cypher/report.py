@@ -1,7 +1,5 @@
 """The Cypher benchmark's results as Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from statistics import geometric_mean, median
 

@@ -4,8 +4,6 @@ A time runs from the request until the rows are Python objects. Only Kotoba rece
 only while it is measured. Uncounted runs come first, which compile plans and warm up the JVM.
 """
 
-from __future__ import annotations
-
 import math
 import shutil
 import time

@@ -4,8 +4,6 @@ One round runs all statements in order on new customers, and its last ones delet
 Every database gets the same rows, and after each statement of the first round the same check.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Minimal HTTP client on a raw socket, which keeps client overhead out of the measurements."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

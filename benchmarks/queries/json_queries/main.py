@@ -1,7 +1,5 @@
 """Command line of the graph benchmark: ``make bench-graph``."""
 
-from __future__ import annotations
-
 import tempfile
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Deterministic generator and in-memory reference model of the benchmark graph."""
 
-from __future__ import annotations
-
 import csv
 import random
 from collections.abc import Iterable

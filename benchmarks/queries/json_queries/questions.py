@@ -1,7 +1,5 @@
 """Benchmark queries and their expected results, all computed before the measurement starts."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple

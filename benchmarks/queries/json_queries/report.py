@@ -1,7 +1,5 @@
 """Report of the graph benchmark, as tables and as JSON."""
 
-from __future__ import annotations
-
 import os
 import platform
 from dataclasses import asdict

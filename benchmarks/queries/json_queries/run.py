@@ -11,8 +11,6 @@ Queries with a Cypher equivalent also run warm in both forms, alternately, so th
 the machine affects both.
 """
 
-from __future__ import annotations
-
 import itertools
 import resource
 import statistics

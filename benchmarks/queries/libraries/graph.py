@@ -1,7 +1,5 @@
 """The benchmark's graph: linked items, the accounts that own them, and notes that cite them."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Command line of the library benchmark: ``python -m benchmarks libraries``."""
 
-from __future__ import annotations
-
 import logging
 import tempfile
 from pathlib import Path

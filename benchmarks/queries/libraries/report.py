@@ -1,7 +1,5 @@
 """The benchmark's table, and the statements that are slow or wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import ne
 from statistics import median

@@ -5,8 +5,6 @@ last, and commit. Both databases are warmed up with transactions that are rolled
 compiles its code, and Kotoba decodes columns and builds value indexes. Kotoba's warm-up is timed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress

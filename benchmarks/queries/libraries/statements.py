@@ -1,7 +1,5 @@
 """The statements of ``statements.cypher``, and large patterns that are only planned."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

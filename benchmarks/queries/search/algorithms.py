@@ -5,8 +5,6 @@ scipy's matrices are built and normalized beforehand. The timed statement sums t
 node, so it has no rows to send.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate

@@ -3,8 +3,6 @@
 A time runs from the HTTP request until the rows are Python objects.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ usearch builds an index with the same precision and settings in one thread, and 
 vector at the least width that reaches the wanted recall. Finding that width is not counted.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing

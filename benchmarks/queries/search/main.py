@@ -1,7 +1,5 @@
 """Command line of the search benchmark: ``python -m benchmarks search``."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The search benchmark's results as Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from benchmarks.queries.search.bench import Measurement

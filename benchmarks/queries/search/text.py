@@ -4,8 +4,6 @@ Words follow Zipf's law, in the texts and in the queries. tantivy has its defaul
 index in memory. Its time includes parsing the query and reading the ids of the hits.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ A filter keeps one tenant of 2, of 100 or of 10,000, and each run takes the next
 compared with that of the same statement without a filter, which runs in turn with it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """``python -m benchmarks graph-size``: CPU and memory by size and partition count. Linux only."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Final

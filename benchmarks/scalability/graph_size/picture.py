@@ -1,7 +1,5 @@
 """Chart of the growth benchmark. Requires matplotlib: ``pip install --group charts``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

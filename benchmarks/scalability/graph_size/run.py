@@ -3,8 +3,6 @@
 The clusters are measured in turn, so that a slow period of the machine affects all of them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

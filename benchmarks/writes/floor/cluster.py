@@ -1,7 +1,5 @@
 """A cluster of three skeleton servers that takes the same load as a real cluster."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``python -m benchmarks floor``: compares real servers with minimal Python servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from statistics import median

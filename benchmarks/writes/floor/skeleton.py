@@ -10,8 +10,6 @@ In ``bare`` mode a request is stored verbatim and the response is constant. Othe
 creates a vertex, with its block, hash and keys, and a read returns one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -5,8 +5,6 @@
 It imports nothing of the benchmarks, so that the interpreter of another release can run it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -7,8 +7,6 @@ memory are those of the program and its server. Ladybug and Neo4j are measured i
 installed. Neo4j starts cold, as the others do, and gets batches through ``UNWIND``.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``make bench``: write, read and failover benchmarks, compared with etcd if it is installed."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Report of the throughput and failover benchmark, as tables and as JSON."""
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import Callable, Sequence

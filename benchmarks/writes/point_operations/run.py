@@ -1,7 +1,5 @@
 """Benchmark driver: each round starts every system fresh, applies load and kills its leader."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """``python -m benchmarks timeline``: prints the latency breakdown of a durable write."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from time import monotonic_ns

@@ -5,8 +5,6 @@
 The methods are wrapped from outside, so production servers have no instrumentation overhead.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The steps of a write, and their durations computed from the servers' timestamps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from statistics import mean, median

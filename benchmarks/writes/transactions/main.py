@@ -1,7 +1,5 @@
 """Command line of the transaction benchmark: ``make bench-bolt``."""
 
-from __future__ import annotations
-
 import logging
 import tempfile
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The transaction benchmark's results as Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from statistics import median
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs the workloads: each client is a thread that sends managed transactions without a pause."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 The driver's threads cannot keep a cluster busy from the same machine. Nothing is retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

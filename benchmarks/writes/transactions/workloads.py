@@ -1,7 +1,5 @@
 """The transactions of an online shop, on the graph of the Cypher benchmark."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from random import Random

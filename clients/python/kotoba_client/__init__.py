@@ -3,8 +3,6 @@
 :class:`AsyncClient` (asyncio) and :class:`Client` (blocking) have the same API.
 """
 
-from __future__ import annotations
-
 from kotoba_client._async.client import AsyncClient
 from kotoba_client._async.rows import AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._sync.client import Client

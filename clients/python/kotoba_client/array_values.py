@@ -3,8 +3,6 @@
 These libraries are not imported here, because a caller with such a value has imported them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

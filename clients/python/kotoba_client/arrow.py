@@ -19,8 +19,6 @@ anything else, or a mixture        ``string``: ISO 8601 for a temporal value, el
 =================================  ==========================================================
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Cypher values have types but columns do not, so a column gets the type that hold
 exactly. If there is none, it is ``mixed``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from types import NoneType
 from typing import Any, Final, NamedTuple

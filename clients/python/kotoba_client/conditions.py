@@ -1,7 +1,5 @@
 """Query filter expressions: ``(prop("age") >= 18) & (prop("name") != "Bob")``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """Cypher result types and parameter encoding."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy

@@ -1,7 +1,5 @@
 """The paths of the HTTP API for a named database."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The excerpt of a Cypher statement that shows where its error is."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from unicodedata import combining, east_asian_width

@@ -20,8 +20,6 @@
             └── Timeout           a write may have been applied; for the others, see ``retry_with``
 """
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Any, ClassVar

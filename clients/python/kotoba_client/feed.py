@@ -5,8 +5,6 @@ arrives. If the stream breaks, the buffer is discarded and a new stream, on any 
 after the last ``Resolved``.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 import msgspec

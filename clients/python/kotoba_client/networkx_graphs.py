@@ -1,7 +1,5 @@
 """Conversion of the nodes, edges and paths in a result to a NetworkX graph."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter, defaultdict

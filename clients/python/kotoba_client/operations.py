@@ -4,8 +4,6 @@ A node is identified by its CID or by :class:`ByKey`. Within a transaction, ``"$
 node created by the operation whose ``ref`` is ``"a"``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 

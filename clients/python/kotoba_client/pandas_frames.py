@@ -4,8 +4,6 @@ Integers and booleans with nulls get the nullable dtypes. Values that have no ex
 nodes, lists and those of a mixed column, stay Python objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

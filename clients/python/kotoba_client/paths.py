@@ -1,7 +1,5 @@
 """The path value of Cypher results."""
 
-from __future__ import annotations
-
 import msgspec
 
 from kotoba_client.models import Edge, Node

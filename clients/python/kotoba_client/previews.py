@@ -5,8 +5,6 @@ The embedding API uses this module too, so it knows no result type: ``notation``
 nodes, edges and paths to :class:`Element` and :class:`Chain`, and returns other values unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from html import escape

@@ -1,7 +1,5 @@
 """Access to the properties of a node or edge by key."""
 
-from __future__ import annotations
-
 from collections.abc import ItemsView, KeysView
 from typing import TYPE_CHECKING, Any
 

@@ -8,8 +8,6 @@ float may equal it by chance. The notes are one JSON string, because pandas copi
 every operation, and writes them to Parquet.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -9,8 +9,6 @@
         pause_s = attempts.refused(response, now)      # or attempts.unanswered(error, now)
 """
 
-from __future__ import annotations
-
 import random
 import re
 from base64 import b32decode

@@ -4,8 +4,6 @@ A batch covers a fixed range of the frame, which depends only on the data. So a 
 the same batches, whatever the graph holds by then.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress

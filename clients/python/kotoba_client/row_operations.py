@@ -4,8 +4,6 @@ A statement gets the columns as parameters and costs half as much, but fails as 
 fail one by one. Both store the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 

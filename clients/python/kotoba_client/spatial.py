@@ -1,7 +1,5 @@
 """Points in geographic and Cartesian coordinate reference systems."""
 
-from __future__ import annotations
-
 from typing import Final
 
 __all__ = ["Point"]

@@ -1,7 +1,5 @@
 """Temporal values (dates, times, durations) and conversion to and from ``datetime`` types."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, time, timedelta
 from fractions import Fraction

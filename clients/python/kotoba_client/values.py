@@ -5,8 +5,6 @@ A value is None, a bool, a 64-bit int, a float, a str, bytes, a :class:`Link`, a
 objects with the key ``/``.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import json

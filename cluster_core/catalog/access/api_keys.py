@@ -5,8 +5,6 @@ hashes protect guessable passwords; one round is enough for random bits. A key's
 its hash, so the holder of a key can derive the id.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

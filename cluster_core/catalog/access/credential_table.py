@@ -19,8 +19,6 @@ or standby. The first credential discards them, since anyone may have created th
 never reads the setting, which therefore cannot open a cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable

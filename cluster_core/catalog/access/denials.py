@@ -4,8 +4,6 @@ A grant on ``*`` covers every new database, so a denial that stayed behind would
 denial is identified by the name of its role, and joins the namesake in the receiving cluster.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import product

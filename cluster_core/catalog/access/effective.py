@@ -9,8 +9,6 @@ behaviour ``restricted-writes``, or any write rule finer than ``WRITE`` in that 
 same reason, a grant of index or constraint management does not include the listing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

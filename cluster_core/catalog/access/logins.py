@@ -16,8 +16,6 @@ password does not lock out its neighbours. Nor is repeating one that is still un
 retries under overload never throttle the right password.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import OrderedDict

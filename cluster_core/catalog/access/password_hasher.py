@@ -4,8 +4,6 @@ A *source* is a client's address. Sources take turns, so a flood from one delays
 another by one hash, and hashing never takes more than one core.
 """
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Principals: resolves a key or a user, with its roles, into effective privileges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from hmac import compare_digest

@@ -1,7 +1,5 @@
 """Privilege forms: how Neo4j writes and lists each grant and denial of a role."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal, NamedTuple

@@ -5,8 +5,6 @@ works in a mixed cluster. ``PUBLIC`` may execute everything by default. Those tw
 stored; their revocation is, as a rule with the action ``REVOKED``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, get_args
 

@@ -8,8 +8,6 @@ or InvalidRequest, for example if no administrator would remain.
 continues as the first user if it creates that.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence

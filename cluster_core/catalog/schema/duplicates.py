@@ -3,8 +3,6 @@
 Each partition stores a sample from its last backfill pass, so that users can resolve them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

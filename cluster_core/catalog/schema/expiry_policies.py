@@ -5,8 +5,6 @@ database. A newly declared index never has one. The leader of the database's fir
 the deleting (``coordinator/statements/execution/expiry.py``), and knows the status of each policy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

@@ -32,8 +32,6 @@ a taken key gives a retryable conflict, not a violation, because its owner may h
 partition that has finished.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

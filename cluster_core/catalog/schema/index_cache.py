@@ -4,8 +4,6 @@ It is updated one definition at a time, so neither a lookup nor a change depends
 indexes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 

@@ -7,8 +7,6 @@ A server *announces* that its partitions have taken a step, so that those who wa
 announcement is only a hint: it may be lost, and 0.6.0 neither sends nor knows it. Polls remain.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -6,8 +6,6 @@ that group, so the catalog is local everywhere. Each partition builds or clears 
 all have finished: BUILDING becomes READY, and a DROPPING definition is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Iterable, Sequence

@@ -16,8 +16,6 @@ A key is thus assigned only if it is unlocked and has no version at all. Any oth
 leader at the vertex, so a request may be delayed or repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from itertools import compress

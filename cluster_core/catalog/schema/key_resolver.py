@@ -1,7 +1,5 @@
 """Unique key resolution: maps a client's label and property values to an index and its key."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.catalog.schema.indexes import IndexTable, path_of

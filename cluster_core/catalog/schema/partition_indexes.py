@@ -4,8 +4,6 @@ Every step is a bounded, idempotent command in the partition's log, so any leade
 another stopped. ``index_backfill.py`` describes their order and schedules them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ duplicates. All claims of an index that was declared before cluster version 8 ta
 and so do those of edges, whose keys may have stale owners (``graph/evaluation/edge_keys.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple
 

@@ -16,8 +16,6 @@ server whose folder an older release still opens can be rolled back and rejoin. 
 complete nothing is sent, so a server that predates this module never sees its request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

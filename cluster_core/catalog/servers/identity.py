@@ -4,8 +4,6 @@ The store id is drawn when the folder is first used, and is durable before any p
 wiped disk is therefore a different store, and cannot pass for one that remembers its votes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec

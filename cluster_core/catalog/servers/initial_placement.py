@@ -6,8 +6,6 @@ without communication. Later changes are state of the meta group (``placements.p
 normal replication.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

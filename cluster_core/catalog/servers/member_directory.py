@@ -18,8 +18,6 @@ change their addresses, no quorum can record that. So servers also exchange this
 The directory is persisted, so a restarted server dials the members that it knew last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Sequence

@@ -5,8 +5,6 @@ list and its state transitions are in ``topology/membership/members.py``. ``memb
 spreads it outside the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from typing import Final, Literal

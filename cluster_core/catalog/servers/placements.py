@@ -9,8 +9,6 @@ The groups of a database enter and leave the table with its row (``database_tabl
 loaded together. A group without a stored table still has the one that it was founded with.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -7,8 +7,6 @@ the event loop. Damage is therefore an exception, whenever it happens.
 Extents that are used as they are, such as records, are kept as *blocks* in an LRU cache.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ of its files block, and raise OSError. :meth:`Folder.reading` and :meth:`Folder.
 off the event loop. Each database other than the default has a subfolder, and shares the threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -3,8 +3,6 @@
 Extents are entered only after they are written, so the manifest can be published at any time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

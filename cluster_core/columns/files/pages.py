@@ -11,8 +11,6 @@ Readers await :meth:`Pages.fetch` or hold a :class:`Pin` first. One that has not
 right values from :class:`Paged`, which then reads the file on the event loop.
 """
 
-from __future__ import annotations
-
 import mmap
 from collections.abc import Sequence
 from contextlib import suppress

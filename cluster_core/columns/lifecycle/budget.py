@@ -5,8 +5,6 @@ together at most their limit (``pool.py``). Two things may exceed that limit, th
 server's budget: what running statements hold, and a build.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from operator import attrgetter

@@ -9,8 +9,6 @@ shrinks as the data file grows, so together they take little more than the base.
 that cannot punch holes, they take three times as much.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing

@@ -4,8 +4,6 @@ It reads only the old generation. Before the new one takes over, it derives what
 using in the old one, so that they do not slow down afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, closing
 from itertools import takewhile

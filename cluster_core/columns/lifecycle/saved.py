@@ -9,8 +9,6 @@ decoded again. If someone deletes the files, the open one keeps serving until a 
 it, within a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

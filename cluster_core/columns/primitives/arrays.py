@@ -1,7 +1,5 @@
 """Array primitives shared by the column cache and the vectorized operators."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Dense ids: a vectorized hash table, for grouping keys and for the visited set of a search."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, Protocol

@@ -4,8 +4,6 @@ It grows by blocks of doubling size. A vector therefore never moves, and other t
 while one writes. The operating system provides memory only for the part that is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -5,8 +5,6 @@ product of its own, so a score does not depend on the batch that it is computed 
 no threads.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from abc import ABC, abstractmethod

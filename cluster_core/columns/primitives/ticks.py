@@ -5,8 +5,6 @@ includes its offset, in quarters of an hour. Other offsets, named zones and date
 years 1678 to 2261 do not fit, and are kept as objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import repeat
 from typing import Any, Final

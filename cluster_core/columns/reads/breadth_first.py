@@ -5,8 +5,6 @@ has a dense id. An *arrival* is an edge that leads to a state from the level bef
 are read by following arrivals back to the root, whose own arrival is a loop by the null edge.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import aclosing
 from functools import partial

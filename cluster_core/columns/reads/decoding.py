@@ -1,7 +1,5 @@
 """Decoding: turns the payloads of local rows into properties, and fills columns with them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from contextlib import aclosing

@@ -9,8 +9,6 @@ first gathers the rest. The weights of a projection are gathered again after a f
 has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Final

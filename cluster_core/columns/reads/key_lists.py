@@ -1,7 +1,5 @@
 """Key lists: the names of each row's properties, as a dictionary column decoded on demand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """Layered view: the base of the views that show something other than the snapshot itself."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable
 
 from cluster_core.columns.generation import Generation, Sized

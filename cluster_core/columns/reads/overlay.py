@@ -8,8 +8,6 @@ Reads are logged as on the snapshot. A new entity needs no entry: no other trans
 An overlay is made for one run of reading clauses, during which nothing is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncGenerator,
     Collection,

@@ -5,8 +5,6 @@ versions of its entity. These classes are shallow copies of the shared objects, 
 them. Rows that the generation gets after the copy are above the transaction's snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

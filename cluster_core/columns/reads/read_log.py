@@ -8,8 +8,6 @@ to a generation, so an open transaction keeps none alive.
 Ids are kept by label set or type, so that a read of too many widens only to those labels.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -8,8 +8,6 @@ so that joins and degrees need no check for each edge.
 No fragment is sent for such a view, since other servers do not know its policy.
 """
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncGenerator,
     Callable,

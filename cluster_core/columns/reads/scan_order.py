@@ -4,8 +4,6 @@ Numbers follow the order in which one server's cache received its rows. Scan ord
 all servers, so pages of ``SKIP`` and ``LIMIT`` are cut from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Adjacency is derived from the edge records alone. At a complete snapshot that eq
 adjacency entries, because a transaction writes both halves of an edge at one timestamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
 from functools import partial

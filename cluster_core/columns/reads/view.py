@@ -6,8 +6,6 @@ entities by id, the lookups of a value index, or the weights of a projection. Ad
 again, and without memory for that the statement fails with Overloaded.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import (
     AsyncGenerator,

@@ -1,7 +1,5 @@
 """Adjacency lists in compressed sparse row (CSR) form, for one direction of some edges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

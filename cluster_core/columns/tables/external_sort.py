@@ -6,8 +6,6 @@ first key of the next block has then been read, so at most one block of each run
 Rows that fit one run never reach the file, and a block leaves the disk once it has been read.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from functools import partial

@@ -6,8 +6,6 @@ is *odd* if a wanted value has another type, or if the walk would be slower than
 it passes a long list, or few other records take as many steps. The caller decodes those singly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

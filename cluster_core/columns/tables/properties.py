@@ -17,8 +17,6 @@ uses. From then on it can be evicted and read back, also after a restart, withou
 with foreign rows is never saved: it stays in memory until the whole column is evicted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Iterable, Sequence

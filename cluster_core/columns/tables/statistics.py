@@ -4,8 +4,6 @@ They are estimates, and never remove an operator from a plan. Plans hold them, s
 reference to a generation's arrays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from weakref import WeakMethod
 

@@ -14,8 +14,6 @@ Arrays are allocated zeroed at their final capacity, and 0 means "none" in all o
 operating system therefore provides memory only for the parts that are written.
 """
 
-from __future__ import annotations
-
 import mmap
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence

@@ -8,8 +8,6 @@ finds a superset, which the filter after it narrows. Strings are keyed by their 
 or by a hash if they have none, which also finds a superset.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple

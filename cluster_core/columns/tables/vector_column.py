@@ -4,8 +4,6 @@ The matrix is cut into *slabs* of consecutive rows. As in a property column, a r
 it is first read, and a complete slab of the base is saved in the data file. It is a block there.
 """
 
-from __future__ import annotations
-
 import mmap
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Descriptions of running Cypher transactions and of their clients."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Literal

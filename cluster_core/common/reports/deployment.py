@@ -1,7 +1,5 @@
 """Cluster state that Cypher can list or change: identity, settings, users and databases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple, Protocol
 

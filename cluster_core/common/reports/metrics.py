@@ -1,7 +1,5 @@
 """Server metrics: latency histograms and counters for monitoring."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reports of the statement statistics, merged over the servers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

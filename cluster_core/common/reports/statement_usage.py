@@ -1,7 +1,5 @@
 """Statement usage: what one run of a statement costs, for the statement statistics."""
 
-from __future__ import annotations
-
 import types
 from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass

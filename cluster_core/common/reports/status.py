@@ -4,8 +4,6 @@ The API schemas are derived from these structs, so most field docstrings appear 
 document.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, Literal

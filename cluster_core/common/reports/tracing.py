@@ -4,8 +4,6 @@ The request id appears in their logs too. Traces use the OpenTelemetry API, whic
 the program installs a tracer provider.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

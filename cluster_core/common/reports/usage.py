@@ -3,8 +3,6 @@
 CPU time and statements are counters, so a client computes rates from two readings.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -4,8 +4,6 @@ A store that cannot open a file fails until the process restarts, so client conn
 to leave enough descriptors for the store and the peers.
 """
 
-from __future__ import annotations
-
 import resource
 from typing import Final
 

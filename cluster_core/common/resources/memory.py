@@ -19,8 +19,6 @@ Reservations are estimates, and miss some things, such as the intents of transac
 servers coordinate. Where the process can measure its memory, that limits large work as well.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import weakref

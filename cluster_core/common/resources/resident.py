@@ -1,7 +1,5 @@
 """The resident memory of this process, as Linux reports it."""
 
-from __future__ import annotations
-
 import mmap
 from pathlib import Path
 from typing import Final

@@ -9,8 +9,6 @@ it, the one after that a quarter, and so on.
 Physical memory has no such reserve. It is taken back instead (``memory.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping

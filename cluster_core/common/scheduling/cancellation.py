@@ -4,8 +4,6 @@
 costs one more iteration of the loop, and so a system call, although it almost never fires.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from math import inf

@@ -4,8 +4,6 @@ A deadline is a time of the event loop. Each server has its own loop, so a deadl
 peer as the number of milliseconds left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

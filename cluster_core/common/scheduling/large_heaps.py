@@ -4,8 +4,6 @@ Freeing a million objects takes about 0.1 s, and a full garbage collection 0.3 s
 that are alive. A large transaction holds several million.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """Listeners: callbacks that are registered for the duration of a wait."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

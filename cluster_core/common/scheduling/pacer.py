@@ -11,8 +11,6 @@ Work pays after each slice, by a rest. A kind may also have a *ceiling*, which h
 cluster too, and a *floor*, which it gets however many others share the budget.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from bisect import bisect

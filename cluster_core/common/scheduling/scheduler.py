@@ -18,8 +18,6 @@ Readers that are woken together pass the scheduler's turnstile (``turnstile.py``
 there, a rest goes on into debt. Otherwise each of their turns could include a quantum.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

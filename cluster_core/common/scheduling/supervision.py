@@ -13,8 +13,6 @@ Any long-lived task may be the first to read a damaged block. That is no crash: 
 the damage, and the server stops its tasks to repair the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -4,8 +4,6 @@ No loop over a large input may run to its end without giving way (``scheduler.py
 take about 2 ms. It ends by estimated work, and earlier if the clock shows the estimate to be low.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
 

@@ -12,8 +12,6 @@ form a *convoy*, and work in alternation however many cores they have.
 The turnstile only delays a reader that has its snapshot, so it plays no part in consistency.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from math import ceil

@@ -1,7 +1,5 @@
 """Action policy: decides the actions that depend on the name of a procedure, function or user."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Collection

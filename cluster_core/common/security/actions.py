@@ -5,8 +5,6 @@ allowed if it or an ancestor is granted, and none of them is denied. Roles store
 table, which are Neo4j's names, so a key never changes.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 __all__ = [

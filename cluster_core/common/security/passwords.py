@@ -1,7 +1,5 @@
 """Password hashing with scrypt (RFC 7914). A hash takes about 0.2 s, so call it in a thread."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Annotated, Final
 

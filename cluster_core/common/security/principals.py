@@ -1,7 +1,5 @@
 """Principal: the user or API key on whose behalf a request runs, and its privileges."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias, get_args

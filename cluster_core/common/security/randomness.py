@@ -5,8 +5,6 @@ output of a Mersenne Twister. Nonces must stay secret, or a CID would confirm th
 property. So bytes come from the operating system.
 """
 
-from __future__ import annotations
-
 import os
 from io import BytesIO
 from random import Random

@@ -15,8 +15,6 @@ the hidden data. It is enforced at the two places where a statement reads: the s
 (``statements/reads/restricted_reader.py``) and the column cache (``columns/reads/restricted.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import cached_property, lru_cache

@@ -5,8 +5,6 @@ on none. A rule on ``*`` also covers nodes without a label. Creating a node need
 of its labels: one granted label would otherwise let a user create nodes of any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import cached_property

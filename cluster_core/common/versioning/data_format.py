@@ -9,8 +9,6 @@ file; ``server/migration.py`` recognizes and converts it.
 ``docs/internals/formats.md`` lists the changes that need no new format.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

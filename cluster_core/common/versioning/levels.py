@@ -4,8 +4,6 @@ A new capability can break a program that tolerates its absence. Such a capabili
 level, which an upgrade does not raise (``catalog/compatibility.py``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.versioning import versions

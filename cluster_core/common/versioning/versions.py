@@ -4,8 +4,6 @@ A feature that an older server would misread compares ``Router.cluster_version()
 here, and falls back or refuses below it. ``catalog/servers/cluster_version.py`` raises the version.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.errors import InvalidRequest

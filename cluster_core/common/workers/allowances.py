@@ -5,8 +5,6 @@ needs is unknown until it has run. So one that outgrows its allowance starts aga
 one, which the budget lends for that attempt. Tasks take turns, so each can have all that is free.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final

@@ -7,8 +7,6 @@ a pipe closes which only the server holds, so also after the server's ``SIGKILL`
 is ignored, the child ends when it next uses its socket.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

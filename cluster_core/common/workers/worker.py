@@ -5,8 +5,6 @@ cancelled, if it fails to answer in time, or if it stays large after a task. The
 another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import logging

@@ -7,8 +7,6 @@ A task can spend long in one call of a library. So the kernel enforces the limit
   ``data_limit`` stops code that ignores signals.
 """
 
-from __future__ import annotations
-
 import pickle
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Commands that create, alter and drop aliases, and the rows of ``SHOW ALIASES``."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cluster_core.catalog.credentials import Alias

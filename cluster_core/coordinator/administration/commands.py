@@ -1,7 +1,5 @@
 """The table of administration commands, and their errors in Neo4j's form."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The commands that a compatibility level refuses, and the command that raises the level."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.versioning import levels

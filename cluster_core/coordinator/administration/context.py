@@ -1,7 +1,5 @@
 """Context of one administration command or listing: the catalog, the client and the deadline."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 

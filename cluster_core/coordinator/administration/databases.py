@@ -1,7 +1,5 @@
 """Commands that create and drop databases, and the rows of ``SHOW DATABASES``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 ``cypher/procedures/administration.py`` declares the columns, and the privileges of each listing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from operator import attrgetter

@@ -3,8 +3,6 @@
 Indirect effects are found by comparing the accounts before and after, whatever the command was.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import product

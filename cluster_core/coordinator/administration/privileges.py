@@ -1,7 +1,5 @@
 """The commands ``GRANT``, ``DENY`` and ``REVOKE`` of a privilege."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 from math import prod

@@ -1,7 +1,5 @@
 """The entry point of administration commands; implements ``common.deployment.Administration``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

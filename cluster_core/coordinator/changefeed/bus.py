@@ -7,8 +7,6 @@ live stream.
 Publishing never waits. A subscriber that cannot keep up is dropped, so it cannot slow the server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection

@@ -19,8 +19,6 @@ changes of such a timestamp in memory.
 read yet holds back the changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping

@@ -4,8 +4,6 @@ Any transient obstacle to a complete read is raised as NoLeader. The read can th
 nothing is published meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

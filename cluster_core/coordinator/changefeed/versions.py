@@ -4,8 +4,6 @@ A version is read by id and timestamp, so it matches the change even if the enti
 since. It comes from the local replica, or from other servers with one batched request each.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice

@@ -4,8 +4,6 @@ It is extrapolated from the local replicas. It decides only who waits for the ca
 catches up, never what it contains.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.replication.router import Router

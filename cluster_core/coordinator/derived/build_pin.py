@@ -4,8 +4,6 @@ Such a build would otherwise fail and start again forever. Most builds end long 
 pin. It is never removed: the rest of its lease lets the new generation read the writes since.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress

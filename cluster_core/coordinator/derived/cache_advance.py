@@ -1,7 +1,5 @@
 """Advance of the column cache: appends the versions between a watermark and a later snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing, closing

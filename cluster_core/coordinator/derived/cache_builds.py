@@ -1,7 +1,5 @@
 """Builds of the column cache: a generation from saved files, from the store, or by compaction."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -3,8 +3,6 @@
 No result depends on it, since a statement advances or builds the cache by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -17,8 +17,6 @@ reads the store. When work needs its memory, the cache evicts what it can, then 
 that no statement reads, and then ends a running build.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

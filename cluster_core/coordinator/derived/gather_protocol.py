@@ -1,7 +1,5 @@
 """Messages of a gather (``gathers.py``). A server registers them without numpy."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

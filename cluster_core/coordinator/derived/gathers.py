@@ -8,8 +8,6 @@ If a holder refuses, dies, lags or times out, the partition's other replicas are
 answers, the statement reads the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, closing, suppress

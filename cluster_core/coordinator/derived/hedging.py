@@ -5,8 +5,6 @@ an overload. A server therefore runs one at a time for a database, none while mo
 and none for a long time after one has proved useless.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ is never stale. A server frees a part once it sees a catalog that no longer list
 An entry is *lost*, and is removed, if all servers respond and none has one of its parts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress

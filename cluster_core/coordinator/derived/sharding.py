@@ -5,8 +5,6 @@ for the partitions of its own replicas. The decision is local and needs no agree
 names its partitions, and a server that cannot answer for all of them refuses it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable

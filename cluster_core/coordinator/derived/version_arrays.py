@@ -1,7 +1,5 @@
 """Converts pages of versions (``version_source.py``) to the input of the column cache."""
 
-from __future__ import annotations
-
 from itertools import compress
 from typing import Final
 

@@ -4,8 +4,6 @@ Each yields short runs of versions, and can resume at the key that comes with a 
 snapshot go by entity id, so either can resume the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from heapq import merge
 from itertools import groupby

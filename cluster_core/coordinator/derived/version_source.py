@@ -13,8 +13,6 @@ Two kinds of intents are not waited for:
   the deletion has committed. All edges of the hub end at that time, whenever they are logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence

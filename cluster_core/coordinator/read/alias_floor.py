@@ -9,8 +9,6 @@ a switch, or has started. That covers every write acknowledged before the switch
 clock, and needs nothing stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cluster_core.common.types import Timestamp

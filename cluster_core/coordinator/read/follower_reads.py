@@ -7,8 +7,6 @@ waits, and reports a bound on its staleness. If no suitable timestamp is closed,
 the leaders.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
 from typing import Final

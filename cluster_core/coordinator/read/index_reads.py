@@ -3,8 +3,6 @@
 A server counts the lookups that it coordinates, in memory and since its start.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from itertools import chain

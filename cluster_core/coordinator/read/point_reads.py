@@ -5,8 +5,6 @@ and read the newest record. An intent, a version above the read timestamp, a mis
 error makes the caller start again on the general path.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ The query engine runs against one read point (``query/execute.py``). This module
 from the client's consistency level, and picks a new one if the first proves invalid.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final

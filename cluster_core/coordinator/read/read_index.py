@@ -8,8 +8,6 @@ nothing that the leader's acknowledgement barrier would hold (``replication/ack_
 If the reader and the leader form a quorum, only the leader is queried.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ A *strong* read of one partition uses ReadIndex (``read_index.py``). A strong re
 a snapshot of all partitions (``snapshot_rounds.py``). Neither depends on synchronized clocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence, Set

@@ -17,8 +17,6 @@ the work that sustains it. So the times stretch with the runner's holds, and a s
 long as rounds arrive. It avoids a silent runner, until that is seen to serve others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 ``snapshot_rounds.py`` has the protocol and its proof.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

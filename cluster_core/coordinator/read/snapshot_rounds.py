@@ -60,8 +60,6 @@ Reads as of a past time use the same round without holds. They see timestamp ord
 from real-time order for writes that share no entity.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final, NamedTuple

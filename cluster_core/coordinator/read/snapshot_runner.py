@@ -3,8 +3,6 @@
 ``snapshot_rounds.py`` has the protocol and its proof.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -15,8 +15,6 @@ response never makes a snapshot look younger, and a server that has heard no pee
 knows no bound.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Result rows: traversal of their elements, and encoding for idempotency records and replay."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final

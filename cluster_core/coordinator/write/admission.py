@@ -5,8 +5,6 @@ exchanges all its slots for waiting ones, which have a limit of their own. So an
 cannot keep out the writes that do not meet it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -8,8 +8,6 @@ is a single log entry. Under an Idempotency-Key the key selects that partition, 
 produces the same CIDs. Otherwise a partition led by this server is preferred.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final

@@ -3,8 +3,6 @@
 A batch runs in waves. Each wave holds the operations whose refs the earlier waves have defined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from operator import itemgetter

@@ -8,8 +8,6 @@ A leader first refuses a write that a claim blocks. It is then sent again to wai
 this server knows which of its requests wait (``admission.py``). A leader of 0.6.0 waits at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from math import inf

@@ -5,8 +5,6 @@ migration copies them as they are. Until they have expired, a migrated server lo
 up under its format-1 name before it executes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

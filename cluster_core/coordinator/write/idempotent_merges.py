@@ -9,8 +9,6 @@ state. An outcome therefore answers repeats only if it is *fresh*: its operation
 no stored response, and was then executed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Hashable, Sequence

@@ -4,8 +4,6 @@ Placement assigns an operation to a partition, and gives a new entity the nonce 
 CID. An edge is stored with its source, so an edge that is given only by its CID is located first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

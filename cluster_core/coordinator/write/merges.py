@@ -11,8 +11,6 @@ executor keeps the order of the rest. A creation that fails also answers the fol
 would fail for the same reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Hashable, Mapping, Sequence

@@ -5,8 +5,6 @@ page. No frame is large enough to delay a heartbeat, and the home keeps nothing 
 has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import chain

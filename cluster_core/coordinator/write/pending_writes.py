@@ -4,8 +4,6 @@ Nothing is written before the commit, so key lookups return the state before the
 merge that relied on that alone could update a deleted vertex or create a duplicate edge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

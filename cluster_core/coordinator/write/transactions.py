@@ -4,8 +4,6 @@ Under an Idempotency-Key a rejection is stored like a result, so that every retr
 gets the same response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -16,8 +16,6 @@ CIDs. It selects a partition for each vertex or, for a large (*packed*) batch, a
 partitions for the whole batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from math import isqrt

@@ -5,8 +5,6 @@ asked for redirects, the request ends here with NotLeader. Otherwise
 :mod:`~cluster_core.coordinator.write.delivery` takes over.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from copy import copy

@@ -5,8 +5,6 @@ assigned once, so later stages see no shadowing or renaming. Patterns are query 
 predicates.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """Binding of procedure calls: name resolution, arguments and ``YIELD``."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import bind, bind_condition
 from cluster_core.cypher.binder.scopes import Scope, suggestion

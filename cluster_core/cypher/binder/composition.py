@@ -3,8 +3,6 @@
 Each function returns the clauses, and the columns that then form the scope.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Binding of expressions: resolves variables to slots, and checks calls and operand types."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

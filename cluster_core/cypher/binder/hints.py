@@ -1,7 +1,5 @@
 """Binding of planner hints. A hint must fit its clause, but the index it names may be missing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from cluster_core.cypher.binder.bound_tree import Graph, Hint

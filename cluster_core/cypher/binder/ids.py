@@ -5,8 +5,6 @@ of a pattern remains plain equality: ``MERGE ({ref: id(n)})`` must look for the 
 store. So does a comparison into which a rewrite rule substitutes a call of ``id()``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Binding of the label expressions in patterns and in ``SET``, which may have dynamic terms."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.binder.expressions import bind
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.binder.type_inference import require

@@ -1,7 +1,5 @@
 """Finds what is valid in a statement, but probably a mistake, whatever the graph contains."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

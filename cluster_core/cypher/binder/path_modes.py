@@ -3,8 +3,6 @@
 Only the operators of quantified path patterns know the modes, so other repetitions become these.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from cluster_core.cypher.errors import syntax_error

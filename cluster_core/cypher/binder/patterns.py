@@ -1,7 +1,5 @@
 """Binding of patterns: query graphs for matching, and lists of new elements for creation."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (

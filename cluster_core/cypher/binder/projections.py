@@ -1,7 +1,5 @@
 """Binding of ``WITH`` and ``RETURN``: columns, grouping (CIP2021-07-07), order and limits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.binder import bound_tree

@@ -1,7 +1,5 @@
 """Binding of queries: clause order, ``UNION``, subqueries and updating clauses."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Final, Literal

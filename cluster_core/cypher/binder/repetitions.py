@@ -5,8 +5,6 @@ A variable of the body has two slots. Inside, it is one element. Outside, it is 
 the list of that element in every repetition, which is derived from the link like a named path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 

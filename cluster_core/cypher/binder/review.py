@@ -4,8 +4,6 @@ It reads the syntax tree of a statement that has been bound. In doubt it reports
 counts as a property key only if every variable called ``x`` is a node or a relationship.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final

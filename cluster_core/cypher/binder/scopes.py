@@ -1,7 +1,5 @@
 """Variable scopes, and the facts that the binder collects about a statement."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Binding of ``MATCH … SEARCH``: a call of the index's procedure, and the pattern from its hits."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.calls import bind_call
 from cluster_core.cypher.binder.composition import united

@@ -4,8 +4,6 @@ An expression is rejected here only if it is wrong for every possible value. Oth
 raised at run time.
 """
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import or_
 from typing import Final

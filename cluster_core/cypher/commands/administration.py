@@ -4,8 +4,6 @@ A command takes effect at once, like a schema command: it is one atomic change o
 no part of an enclosing transaction. Its program is not cached, because it may hold a password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Schema commands: execution of ``CREATE`` and ``DROP`` for indexes and constraints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from cluster_core.cypher.errors import SchemaError

@@ -1,7 +1,5 @@
 """``SHOW TRANSACTIONS`` and ``TERMINATE TRANSACTIONS``, with Neo4j's columns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from operator import attrgetter
 from typing import Final

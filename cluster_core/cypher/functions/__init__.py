@@ -4,8 +4,6 @@ To add a function, add a row to the ``TABLE`` of its module and list it in
 ``docs/use/cypher-functions.md``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions import (

@@ -4,8 +4,6 @@ A distributed statement aggregates in two phases (:data:`PHASES`): each piece co
 state, and the coordinator merges the states.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from array import array

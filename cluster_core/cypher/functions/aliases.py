@@ -1,7 +1,5 @@
 """The names that the GQL standard has for functions and aggregates of Cypher."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ Each has three forms: ``toInteger`` raises for an unsupported type, ``toIntegerO
 null instead, and ``toIntegerList`` applies the latter to each item.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Categories and descriptions of the built-in functions, for ``SHOW FUNCTIONS``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions.aliases import ALIASES

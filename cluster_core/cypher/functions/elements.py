@@ -1,7 +1,5 @@
 """Graph functions: the ids, labels and properties of nodes, relationships, paths and maps."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.types import ID_BYTES, Name

@@ -1,7 +1,5 @@
 """The functions of Neo4j's Graph Data Science library that only compute."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

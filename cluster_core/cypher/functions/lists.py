@@ -1,7 +1,5 @@
 """List functions, and the null-handling functions ``coalesce`` and ``nullIf``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import Final

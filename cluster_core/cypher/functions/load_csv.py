@@ -2,8 +2,6 @@
 null.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions.signatures import Function

@@ -3,8 +3,6 @@
 Unlike APOC, they return null for a null argument, and refuse an index that is out of range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import chain

@@ -1,7 +1,5 @@
 """Mathematical functions. An undefined result is NaN or an infinity, not an error."""
 
-from __future__ import annotations
-
 import decimal
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Spatial functions: construction of points, distance and bounding box."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import Final

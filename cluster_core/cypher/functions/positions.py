@@ -7,8 +7,6 @@ first difference. If that is an index, the greater one is later. If it is a sequ
 them; here are its aggregates.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate

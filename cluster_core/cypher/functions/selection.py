@@ -3,8 +3,6 @@
 Counting every value, as for ``collect``, would refuse to pick a few rows out of millions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cluster_core.cypher.functions.signatures import Accumulator

@@ -1,7 +1,5 @@
 """Function signatures, argument checking, and the interfaces of functions and aggregates."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

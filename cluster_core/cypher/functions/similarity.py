@@ -1,7 +1,5 @@
 """Vector similarity functions. They give the same scores as a vector index."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.columns.primitives.similarity import SIMILARITIES, Similarity

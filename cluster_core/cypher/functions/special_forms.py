@@ -3,8 +3,6 @@
 The parser implements them. They are here so that ``SHOW FUNCTIONS`` can list them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """String functions. A character is a Unicode code point."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

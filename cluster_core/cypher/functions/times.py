@@ -1,7 +1,5 @@
 """Temporal functions. The current time is constant during a statement."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 

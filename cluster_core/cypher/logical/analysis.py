@@ -1,7 +1,5 @@
 """Plan analysis: the slots that operators read and bind, and the operators that are barriers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, assert_never
 

@@ -7,8 +7,6 @@ those answers. An answer is a truth value, the names of properties or the length
 and never other data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final, Literal, NamedTuple, TypeAlias, cast

@@ -1,7 +1,5 @@
 """The interface of a rewrite rule, and what a rule knows about the surroundings of its branch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple, TypeAlias

@@ -6,8 +6,6 @@ collects the slots that are read on the way. A pattern with such a demand needs 
 its variable-length links, not every path between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 

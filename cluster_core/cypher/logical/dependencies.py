@@ -9,8 +9,6 @@ A subquery that aggregates, sorts or limits runs row by row. The same analysis t
 items of one ``SET`` or ``MERGE`` may run from columns (``runtime/operators/column_writes.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

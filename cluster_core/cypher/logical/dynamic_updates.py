@@ -1,7 +1,5 @@
 """Write analysis of the literal statements of dynamic Cypher, as in ``apoc.do.when``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple

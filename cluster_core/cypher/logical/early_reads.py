@@ -1,7 +1,5 @@
 """Early reads: moves reads of an element's content out of clauses, into an earlier projection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass, replace
 from functools import partial

@@ -5,8 +5,6 @@ printed as Cypher that parses to the same tree. An ellipsis marks what is left o
 long text, or the body of a generated subquery.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

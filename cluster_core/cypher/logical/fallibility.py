@@ -4,8 +4,6 @@ Only such an expression may be evaluated for rows that the written statement nev
 proof does not cover resource limits, or elements that the statement has deleted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

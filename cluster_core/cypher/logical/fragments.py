@@ -25,8 +25,6 @@ A random function, a procedure, ``LOAD CSV`` or a write ends the fragment. A sta
 - pieces would read no property, or enumerate paths of which a later clause needs only the ends.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import Final

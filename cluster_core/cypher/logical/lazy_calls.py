@@ -25,8 +25,6 @@ the plan has both forms of the window, and chooses by the names in its rows.
 This runs after ``row_positions.py``, so it changes no write group, and a loop never splits one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -3,8 +3,6 @@
 Each function that takes and returns a list is in one of these tables.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.parser import expressions as tree

@@ -15,8 +15,6 @@ list may also pass through a filter or a function that selects items. The parts 
 aggregation, and in a slice with an end: there, each of many rows would pay for the whole list.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final, NamedTuple

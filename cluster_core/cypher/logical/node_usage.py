@@ -7,8 +7,6 @@ construct that it does not know uses whole records if a node can reach it.
 What a statement assigns, and the nodes that it returns, are recorded while it runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from functools import cache

@@ -17,8 +17,6 @@ Slots are assigned once, so there are no scopes: a slot stays readable until a p
 its rows by other slots. Only such a projection needs to list the slots that it passes on.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypeAlias
 

@@ -7,8 +7,6 @@ The findings become notifications, and change no plan. In doubt there is none: a
 by an equality is taken to be the only one, and nodes with different labels to be different nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import chain, combinations, islice

@@ -20,8 +20,6 @@ Programs omit ``SKIP 0``, so the last ``LIMIT`` of a read counts as a *first pag
 rewrite, except in its subqueries.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never
 
 from cluster_core.cypher.binder.bound_tree import (

@@ -1,7 +1,5 @@
 """Text form of a logical plan: one operator on each line, above its indented subqueries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from cluster_core.cypher.binder.bound_tree import Assignment, CallProcedure, Graph

@@ -1,7 +1,5 @@
 """Footprints of the procedures that write, as far as their names and arguments tell."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

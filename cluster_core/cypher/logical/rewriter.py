@@ -1,7 +1,5 @@
 """Rule driver: turns a bound statement into its logical plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import takewhile
 

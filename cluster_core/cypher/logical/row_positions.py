@@ -22,8 +22,6 @@ keeps their ties (``list_parts.py``).
 A statement without a write group (``write_order.py``) stays as it is.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace

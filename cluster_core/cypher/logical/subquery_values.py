@@ -5,8 +5,6 @@ restated as ``COUNT { MATCH (a)-->(b) } > 0``. The two agree only where the subq
 a restated condition is never evaluated: it only shows that a row needs a match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

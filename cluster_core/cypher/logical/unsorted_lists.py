@@ -7,8 +7,6 @@ list counts as ordered. That is the safe default: the order that a list happens 
 a valid result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A pattern is read outwards from its most specific node. The planner may search i
 but its choice depends on statistics, and so must not decide the positions of rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

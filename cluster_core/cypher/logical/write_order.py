@@ -15,8 +15,6 @@ to write every property, but the barrier for reads before a walk precedes that w
 cannot see what a procedure reads, so one that precedes all writes causes no barrier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import compress, pairwise, takewhile

@@ -1,7 +1,5 @@
 """Write targets: the elements on which a clause may change what an expression reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final, cast
 

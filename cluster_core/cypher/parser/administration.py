@@ -4,8 +4,6 @@ A command becomes its name and a map of arguments, which are constants and param
 becomes the subject and the arguments of a listing (``procedures/administration.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import product

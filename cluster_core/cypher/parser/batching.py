@@ -1,7 +1,5 @@
 """Parser of the options of ``CALL { … } IN TRANSACTIONS``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.errors import syntax_error

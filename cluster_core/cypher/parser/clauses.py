@@ -1,7 +1,5 @@
 """Abstract syntax tree of statements: queries, clauses, subqueries and schema commands."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal

@@ -1,7 +1,5 @@
 """Parser of the names in administration commands. Each may be a parameter."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Parameter

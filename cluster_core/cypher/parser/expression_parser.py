@@ -1,7 +1,5 @@
 """Expression parser, by precedence climbing. The levels are those of CIP2021-08-10."""
 
-from __future__ import annotations
-
 import math
 from abc import abstractmethod
 from typing import Final

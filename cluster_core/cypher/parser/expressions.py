@@ -4,8 +4,6 @@ Equality of trees is structural and ignores source positions. The binder returns
 classes, with every :class:`Variable` replaced by a :class:`Slot`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal, NamedTuple

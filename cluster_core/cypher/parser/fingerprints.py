@@ -4,8 +4,6 @@ The parameterized text (``literals.py``) still has comments, and the literals th
 share. A fingerprint has neither, so it may be kept and shown.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lexer: splits the text of a statement into tokens."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ and their types are the statement's *shape*. The first statement of a shape is p
 type. Any other literal, such as one in a column, a range or a ``LIMIT``, stays a part of the key.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Hashable, Iterable, Iterator

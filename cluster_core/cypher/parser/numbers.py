@@ -1,7 +1,5 @@
 """Numeric literals: validation and conversion."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

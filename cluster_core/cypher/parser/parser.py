@@ -4,8 +4,6 @@ The grammar is openCypher's, plus common Neo4j extensions: ``FOREACH``, subqueri
 expressions, indexes and constraints.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final, Literal

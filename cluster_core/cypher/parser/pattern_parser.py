@@ -1,7 +1,5 @@
 """Parser of graph patterns and label expressions."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Parser of the text before a statement's body: ``EXPLAIN``, ``PROFILE``, options and ``USE``."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from cluster_core.cypher.parser.lexer import NUMBER

@@ -5,8 +5,6 @@
 An argument that is ``*`` is omitted, because a backticked asterisk is an ordinary name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Parser of composed queries: ``NEXT``, ``WHEN``, ``UNION`` and braces, from loose to tight."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 
 from cluster_core.cypher.errors import syntax_error

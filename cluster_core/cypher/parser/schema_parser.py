@@ -1,7 +1,5 @@
 """Parser of schema commands: ``CREATE``, ``DROP`` and ``SHOW`` of indexes and constraints."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.errors import syntax_error

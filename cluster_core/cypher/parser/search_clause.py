@@ -1,7 +1,5 @@
 """Parser of the ``SEARCH`` of a ``MATCH``, and of the filter that its vector index evaluates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

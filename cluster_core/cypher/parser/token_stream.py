@@ -4,8 +4,6 @@ The parser never backtracks, so it takes linear time. Where an opening bracket i
 looks at the token after the matching closing bracket.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parser of types, as in ``x IS :: LIST<INTEGER NOT NULL> | STRING``."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final
 

@@ -4,8 +4,6 @@ The tables are consulted only for a statement that is already rejected. A hint i
 error message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise, product
 from typing import Final

@@ -1,7 +1,5 @@
 """Traversal of a whole syntax tree."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from functools import cache

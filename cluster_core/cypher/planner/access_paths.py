@@ -1,7 +1,5 @@
 """Access path selection: the cheapest way to find one element of a pattern without an expansion."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Pattern planning for a statement that reads the column cache."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Cardinality estimation from samples and the cache's counts. A wrong one affects only speed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable
 from itertools import islice, takewhile

@@ -1,7 +1,5 @@
 """Predicate analysis for pushdown: the labels, values and CIDs required of each element."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

@@ -14,8 +14,6 @@ applies only to a node that a plan can reach in its place:
 Precision locks use the filters. A wrong answer costs a wait or a conflict, but never correctness.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace

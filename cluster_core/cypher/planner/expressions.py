@@ -1,7 +1,5 @@
 """Expression compiler: turns bound expressions into the runtime's evaluators."""
 
-from __future__ import annotations
-
 from copy import copy
 from dataclasses import replace
 from functools import cache, partial

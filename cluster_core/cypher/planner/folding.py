@@ -1,7 +1,5 @@
 """Constant folding: answers the questions of the rules (``logical/assumptions.py``) for one run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cluster_core.cypher.errors import CypherError

@@ -1,7 +1,5 @@
 """The entry point of pattern planning: chooses the planner for a query graph."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.binder.bound_tree import Graph
 from cluster_core.cypher.planner.cached_patterns import CachedGraphPlanner
 from cluster_core.cypher.planner.or_expansion import plan_alternatives

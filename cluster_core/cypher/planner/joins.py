@@ -1,7 +1,5 @@
 """Planning of the access paths that are made of others: joins, live tables, unions of seeks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

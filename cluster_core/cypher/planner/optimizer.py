@@ -5,8 +5,6 @@ best first moves greedily, by the cost of a move and the rows it leaves, and pic
 the lowest total cost. A unit of cost is about a microsecond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ to the first alternative that it satisfies. The alternatives on one element need
 access paths (``access_paths.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

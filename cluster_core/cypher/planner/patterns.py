@@ -4,8 +4,6 @@ Predicate pushdown happens here: comparisons go into scans, and each filter is p
 its slots are bound.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ later one through an ``Overlay``, which also has a plan for the store. A subquer
 writes counts as one write.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Plan builder: a pipeline under construction, and the planning state of a statement."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ An index orders points by SRID and then by x. A region therefore lies within one
 strip between the region's least and greatest x. The filter after the scan checks the predicate.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Such a plan first runs on a whole batch, and the store caches what it reads from
 rows are discarded, so a lookup that it misses or adds affects only speed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

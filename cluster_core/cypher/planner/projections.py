@@ -1,7 +1,5 @@
 """Planning of ``WITH`` and ``RETURN``, and of their demand on the preceding pattern."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Physical planning: turns a logical plan into a pipeline of the runtime's operators."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Planning of the repeated part of a pattern, as a subplan that takes one step from a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Set
 from dataclasses import replace
 from typing import Final, TypeAlias

@@ -4,8 +4,6 @@ The plan finds one end, or both, and searches from there. A condition is tested 
 slots allow: on the ends, on a step, on the node between two segments, or on a complete path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Semi-join planning: decides by cost whether a decorrelated subquery's own pattern runs first."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ microseconds, as factors that are rounded to a power of ``_STEP``, and takes the
 A plan that was made for a leaf or a short list is therefore never used for a hub or a long one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial

@@ -6,8 +6,6 @@ estimates are computed again. They are compared with the values at planning time
 adds up, and a change to data that the plan does not depend on is ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from operator import attrgetter, methodcaller
 from typing import Final

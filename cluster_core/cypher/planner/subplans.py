@@ -1,7 +1,5 @@
 """Planning of read-only subqueries: decides how many input rows share one pipeline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final, cast

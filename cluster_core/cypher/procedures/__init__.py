@@ -4,8 +4,6 @@ To add a built-in procedure, add a row to the ``TABLE`` of its module; ``registr
 modules. An application that embeds a server can add procedures with :func:`register`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.procedures import administration, indexes, listings

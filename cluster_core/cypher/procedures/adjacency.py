@@ -1,7 +1,5 @@
 """Adjacency reads for procedures, as a stream of single relationships."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from itertools import chain, islice, repeat

@@ -3,8 +3,6 @@
 The rows come from the deployment (``coordinator/administration/``), by the same subjects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Validation of the arguments of built-in procedures: names, options, properties and elements."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

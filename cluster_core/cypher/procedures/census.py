@@ -4,8 +4,6 @@ It reads the column cache's arrays where it can, and otherwise the store. A samp
 a scan in the store's order, so both read the same elements.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import (
     AsyncGenerator,

@@ -1,7 +1,5 @@
 """Procedures that describe the database: its labels, types, keys, version and servers."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``kotoba.expiry``: sets, removes and lists the expiry policies of a database."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from operator import attrgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """``SHOW INDEXES``, ``SHOW CONSTRAINTS`` and the procedures for indexes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """``SHOW PROCEDURES``, ``SHOW FUNCTIONS`` and ``SHOW SETTINGS``, with Neo4j's columns."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The table of procedures that ``CALL`` can name."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature

@@ -8,8 +8,6 @@ One that writes must not replace an element by a copy, as ``apoc.refactor.*`` do
 lack the hidden properties.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``db.schema``: the schema as a graph, and the properties of each kind of element."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha256
 from typing import Final

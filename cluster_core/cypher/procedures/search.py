@@ -1,7 +1,5 @@
 """The procedures of vector and full-text indexes, and those that run a ``SEARCH`` clause."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import aclosing
 from functools import partial

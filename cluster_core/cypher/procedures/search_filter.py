@@ -3,8 +3,6 @@
 The ranges hold exactly the values for which the predicate is true in any other ``WHERE``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.columns.primitives.arrays import Spend

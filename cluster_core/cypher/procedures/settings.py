@@ -1,7 +1,5 @@
 """Procedures that list and validate the settings of a server."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.security.principals import UNRESTRICTED

@@ -1,7 +1,5 @@
 """Procedure signatures, and the context that a built-in procedure runs in."""
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncGenerator,
     Awaitable,

@@ -1,7 +1,5 @@
 """Procedures for the statement statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final

@@ -3,8 +3,6 @@
 The column cache knows all connections. Without it they come from the sample too.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -6,8 +6,6 @@ assertions then see only the padding: a newline where Java sees the start or the
 letter where it sees a word character, and otherwise a space.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterator

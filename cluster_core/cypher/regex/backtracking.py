@@ -8,8 +8,6 @@
   size of the result is bounded first.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The character classes of ``java.util.regex``, as sets of code points."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable

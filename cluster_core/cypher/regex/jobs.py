@@ -3,8 +3,6 @@
 A job is plain data and builds its whole result, so the worker process can take over all the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Any, NamedTuple, TypeAlias
 

@@ -4,8 +4,6 @@ One search takes at most the length of the text times the size of the pattern. B
 the end of the text before it settles on an early match, so all together can take quadratic time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from time import thread_time
 from typing import Any, Final, TypeAlias

@@ -10,8 +10,6 @@ little memory. Only what needs more, or may backtrack in a long text, waits for 
 has the full time limit and draws on the server's memory budget.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The operator ``=~``, which matches a whole text."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

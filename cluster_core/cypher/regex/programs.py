@@ -4,8 +4,6 @@ Patterns are Java's, translated for RE2 (``linear.py``). Only one that RE2 canno
 with look-around or backreferences, goes to ``backtracking.py``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final, TypeAlias

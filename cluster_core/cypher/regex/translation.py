@@ -8,8 +8,6 @@ reluctant quantifiers, so searching needs one of its own.
 For ``backtracking.py``, the same parser also accepts what RE2 lacks.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ handle one Python object at a time, and produce a :class:`RowBatch`. Both have t
 the relational operators exist once.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterator, Sequence
 from itertools import chain, islice, repeat

@@ -5,8 +5,6 @@ yields. Memory consists of what operators retain (*kept*) and what is computed f
 flight (*passing*).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -13,8 +13,6 @@ Each row has its own pipeline if the subquery is random, calls a procedure, read
 or limits a search that may take many steps for each row that it yields.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass

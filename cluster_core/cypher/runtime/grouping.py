@@ -4,8 +4,6 @@ Ids are given in order of first occurrence, and stay the same from batch to batc
 grouped in numpy; any other values go through a dictionary of their equivalence keys.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from functools import lru_cache

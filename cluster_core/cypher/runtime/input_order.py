@@ -1,7 +1,5 @@
 """Keeps the order of the input rows through an operator that interleaves their outputs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -11,8 +11,6 @@ longer batch in slices.
 The executor has an explicit stack, so the number of clauses is not limited by recursion.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence

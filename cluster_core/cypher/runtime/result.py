@@ -4,8 +4,6 @@ Nodes and relationships are loaded about a part's worth at a time. Each part dra
 memory budget for as long as it is kept.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import Final
 

@@ -5,8 +5,6 @@ that writes keeps it for one batch of input, during which nothing changes. A sub
 only when a row needs it, so it raises no error that a run for each row would not.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass

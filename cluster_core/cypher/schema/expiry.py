@@ -5,8 +5,6 @@ it is due in that unit too. Each range has its own index seek, so sweeps never r
 entries.
 """
 
-from __future__ import annotations
-
 from math import inf, nextafter
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Creation of indexes and constraints, and Neo4j's errors for one that already exists."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.errors import SchemaError, SchemaFault, argument_error
 from cluster_core.cypher.parser.clauses import CreateIndex
 from cluster_core.cypher.schema.index_options import check_options, search_schema

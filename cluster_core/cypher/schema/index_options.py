@@ -3,8 +3,6 @@
 They configure a vector or full-text index. For other kinds they are validated and have no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 

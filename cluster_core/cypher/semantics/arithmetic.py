@@ -4,8 +4,6 @@ Integers have 64 bits and overflow with an error; their ``/`` truncates and ``%`
 the dividend. Floats follow IEEE 754, which gives NaN or an infinity where Python raises.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ JavaScript's driver sends every number as a float, so at run time a float is acc
 integer, as in Neo4j. An expression that is known to be a float is still refused by the binder.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -10,8 +10,6 @@ orderability   ``ORDER BY``, min, max        a total order over all values
 In all four, 1 is the same as 1.0. Unlike in Python, it is not the same as true.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Hashable, Iterable
 from itertools import compress

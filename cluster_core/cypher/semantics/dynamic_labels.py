@@ -1,7 +1,5 @@
 """Values of dynamic labels and relationship types: the result of ``x`` in ``:$(x)``."""
 
-from __future__ import annotations
-
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.values import Datum, kind_of
 

@@ -10,8 +10,6 @@ range scan, in a single partition if the partition count divides 64. The value d
 the partition count. Two elements can share an integer id; only the CID is unique.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import gcd
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Unicode normalization, for ``normalize()`` and ``IS NORMALIZED``."""
 
-from __future__ import annotations
-
 import unicodedata
 from typing import Final, Literal, TypeAlias, cast, get_args
 

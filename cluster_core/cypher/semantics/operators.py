@@ -4,8 +4,6 @@ Null means *unknown*, and usually gives null. Comparisons are in
 :mod:`cluster_core.cypher.semantics.comparison`.
 """
 
-from __future__ import annotations
-
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.semantics.arithmetic import (
     add,

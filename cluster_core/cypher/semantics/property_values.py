@@ -1,7 +1,5 @@
 """Property values in writes and lookups: hash keys, and a quick test for the common kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from itertools import islice
 from math import isfinite

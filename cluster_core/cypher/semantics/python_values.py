@@ -4,8 +4,6 @@ The client library converts data frames, arrays and ``datetime`` types, so they 
 as over HTTP. Import this module lazily: a server does not load the client.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence, Set, ValuesView
 from dataclasses import fields, is_dataclass

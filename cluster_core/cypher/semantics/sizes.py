@@ -5,8 +5,6 @@ sixty times. A list that contains another list twice takes no extra memory, but 
 to compare or send. The *weight* of a value is therefore its size as if nothing in it were shared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

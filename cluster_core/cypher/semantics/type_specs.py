@@ -5,8 +5,6 @@ one includes, and its members are ordered. Equivalent types are therefore equal,
 Neo4j's name for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -4,8 +4,6 @@ Months are added first, then days, both in the local calendar, and then elapsed 
 noon is therefore noon, but 24 hours after it is not if the clocks changed in between.
 """
 
-from __future__ import annotations
-
 from math import isfinite, isinf
 
 from cluster_core.cypher.temporal.components import Parts, parts_of

@@ -1,7 +1,5 @@
 """Components of temporal values, such as ``value.year``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

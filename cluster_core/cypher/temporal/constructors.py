@@ -4,8 +4,6 @@ A map may name a base value (``date``, ``time``, ``datetime``), which supplies t
 the map omits. Otherwise an omitted component has its minimum. The default zone is UTC.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from math import isfinite

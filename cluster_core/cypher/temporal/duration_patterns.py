@@ -7,8 +7,6 @@ pattern has for it, largest first. Any other character is literal. Invalid input
 '90 minutes'
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

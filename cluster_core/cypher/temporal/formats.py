@@ -4,8 +4,6 @@
 'Thursday'
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.temporal.components import parts_of

@@ -11,14 +11,12 @@ parser never backtracks, so its time is linear. Invalid input raises ValueError.
 'Thu, 1 Jan 1970'
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from cluster_core.cypher.temporal.components import UNIT_NS, Parts, component
 from cluster_core.graph.model.temporal import days as calendar
@@ -170,7 +168,7 @@ class _Field(NamedTuple):
         return self.names is None and self.letter not in f"f{_ZONE_LETTERS}"
 
 
-_Item: TypeAlias = "str | _Field | tuple[_Item, ...]"
+type _Item = str | _Field | tuple[_Item, ...]
 """Literal text, a field, or an optional section."""
 
 

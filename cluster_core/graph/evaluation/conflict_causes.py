@@ -3,8 +3,6 @@
 A description names labels, types and properties, but no values.
 """
 
-from __future__ import annotations
-
 from cluster_core.errors import Outdated
 from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.graph.model.records import VERTEX, record_kind, record_labels, record_properties

@@ -5,8 +5,6 @@ be stale by the time the parts are evaluated under their locks. Evaluation then 
 and the operation is decomposed again.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from cluster_core.common.config import LimitConfig

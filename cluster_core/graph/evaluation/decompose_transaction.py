@@ -6,8 +6,6 @@ server, in three steps: :func:`wanted` lists the state that it needs, each parti
 returns that state with :func:`show`, and :func:`decompose_transaction` produces the parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

@@ -5,8 +5,6 @@ the two vertices (``locks_of`` in ``parts.py``). If the merge compares propertie
 edges are locked too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from cluster_core.common.types import ID_BYTES

@@ -9,8 +9,6 @@ a giver, and proves with a :class:`LacksKey` part, under that edge's lock, that 
 owner in the entry for those values. An entry has one owner, so no two edges have the same values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec

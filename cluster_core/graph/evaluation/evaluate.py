@@ -13,8 +13,6 @@ Excluding the view's work, a new vertex takes 1.3 µs (after 4.5 µs of decompos
 its block and hash), each half of a new edge 3 µs, and an update 12 µs.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple, NoReturn
 
 from cluster_core.common.config import LimitConfig

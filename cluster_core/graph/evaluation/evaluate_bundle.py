@@ -4,8 +4,6 @@ All ids and ends are looked up at once. A new edge between existing vertices is 
 directly. Every other part, and so every refusal, goes through ``evaluate.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.config import LimitConfig

@@ -5,8 +5,6 @@ earlier ones. All writes of a transaction share one timestamp, so an entity gets
 version, and only the last write of a key is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain

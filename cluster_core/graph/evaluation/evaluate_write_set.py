@@ -14,8 +14,6 @@ The search for newer versions is skipped if the partition has had no write since
 end of a restore or of standby operation counts as a write.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from cluster_core.common.types import Timestamp

@@ -12,8 +12,6 @@ A read waits for these intents:
   footprint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 

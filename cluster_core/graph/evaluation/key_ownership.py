@@ -5,8 +5,6 @@ The vertex's own part lists the same keys. Its evaluation checks that list again
 and against the indexes in its partition's log, so a vertex never changes without its keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any
 

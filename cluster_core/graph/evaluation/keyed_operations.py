@@ -5,8 +5,6 @@ plain operation (``coordinator/write/merges.py``). The names of the struct class
 fingerprints and must not change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from hashlib import sha256
 from typing import Any, Final

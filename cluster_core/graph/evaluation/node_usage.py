@@ -5,8 +5,6 @@ existence or one of these items differs. None in place of a usage stands for the
 including its version. Relationships are always compared whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -20,8 +20,6 @@ decomposed and evaluated again.
   the id taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from hashlib import sha256

@@ -6,8 +6,6 @@ is serializable at its commit timestamp if no write in between touches its read 
 retry, but never less.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from functools import cached_property

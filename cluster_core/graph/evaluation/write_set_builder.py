@@ -6,8 +6,6 @@ leader checks (``evaluate_write_set.py``). The writes and locks equal those that
 and ``evaluate.py`` produce for the same operations.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, islice

@@ -9,8 +9,6 @@ its BUILDING entry are checked, and all earlier ones are validated before READY 
 (``catalog/schema/partition_indexes.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import Final

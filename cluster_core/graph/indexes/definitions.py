@@ -23,8 +23,6 @@ above READY's timestamp therefore finds every entity. This holds across leader c
 leader applies all definitions in its log before it evaluates a write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from types import MappingProxyType

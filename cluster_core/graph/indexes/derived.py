@@ -12,8 +12,6 @@ Each key begins with its group. A unique key and an edge's IN entry usually belo
 partition than the record.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     Digest,

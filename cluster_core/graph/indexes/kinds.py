@@ -7,8 +7,6 @@ The names are those of Cypher. A stored definition has them too, except that it 
 constraint as a range index with ``unique`` properties.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from cluster_core.common.versioning.versions import CONSTRAINTS, INDEX_KINDS, SEARCH_INDEXES

@@ -15,8 +15,6 @@ entry for those values, and each entry has one owner.
 A unique index on a relationship type has the same keys, which edges own (``edge_keys.py``).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from hashlib import sha256

@@ -22,8 +22,6 @@ properties are only strings, numbers, booleans and lists of floats, libipld prod
 several times faster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress

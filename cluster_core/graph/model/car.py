@@ -6,8 +6,6 @@
 See https://ipld.io/specs/transport/car/carv1/.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import sha256

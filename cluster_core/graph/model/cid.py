@@ -7,8 +7,6 @@ A link in a property value may be any CID.
 libipld produces the text in 0.3 µs; ``base64.b32encode`` with trimming takes 5.4 µs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Vertex and edge types returned by reads: one version of an entity, with its timestamps."""
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.common.types import Digest, Timestamp

@@ -3,8 +3,6 @@
 To add a cluster event, add a member to :class:`EventType`. The documentation is generated from it.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

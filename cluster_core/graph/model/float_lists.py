@@ -4,8 +4,6 @@ PackStream encodes a float as a marker byte and eight big-endian bytes. These fu
 and convert a whole list with a few calls into C.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from operator import countOf

@@ -1,7 +1,5 @@
 """Masking: the record of a visible entity, as a restricted user may see it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Neither JSON nor DAG-CBOR has them, so both write them by name. Every NaN has th
 whatever its sign and payload, and therefore gives the same CID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf, isfinite, isnan, nan
 from typing import Any, Final

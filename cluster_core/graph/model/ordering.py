@@ -6,8 +6,6 @@ of a key sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 
 true. Every NaN has the same key, which follows infinity.
 """
 
-from __future__ import annotations
-
 from math import isnan
 from struct import Struct
 from typing import Final

@@ -17,8 +17,6 @@ for all first versions, because a creation is evaluated before its commit timest
 versions carry the resolved time. An empty value is the tombstone of a deleted entity.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

@@ -4,8 +4,6 @@ A point is valid and normalized from construction on, so equal points have equal
 input raises ValueError.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple

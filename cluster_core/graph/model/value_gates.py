@@ -4,8 +4,6 @@ Below ``POINTS``, no point is stored or sent to another server. Below ``NON_FINI
 or infinity is stored; messages may have them. The checks cost nothing from those versions on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from math import isfinite
 from typing import Final

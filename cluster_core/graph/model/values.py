@@ -12,8 +12,6 @@ are never confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equa
 content by its encoded blocks.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The unit is one small record, about 4 µs. Rows are no measure for larger ones, 
 a temporal value or a point is built by Python code, and costs as much as a whole small record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ A *name* is derived from the principal and the Idempotency-Key, and locates the 
 retry from a different request under the same key. Both are stored, so neither may change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from hashlib import sha256

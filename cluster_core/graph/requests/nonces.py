@@ -6,8 +6,6 @@ stored with its source. Under an idempotency key the nonces are deterministic, s
 creates the same entity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from hashlib import sha256
 from typing import Final

@@ -7,8 +7,6 @@ A null property removes the property in an update and is ignored in a creation. 
 labels, they replace all labels of the vertex.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Final, Protocol
 

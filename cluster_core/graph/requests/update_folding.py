@@ -1,7 +1,5 @@
 """Update folding: merges an update into the creation of its entity in the same transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -3,8 +3,6 @@
 These checks need no access to the graph.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Nearly all blocks are first versions with simple properties. Such a block is spl
 and only its distinct parts are decoded. Any other goes to ``content_of``, which reports errors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

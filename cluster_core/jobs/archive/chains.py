@@ -5,8 +5,6 @@ of one database (``manifests.py``) form chains in the same way. A database that 
 with a full part, so it never continues the chain of its predecessor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 

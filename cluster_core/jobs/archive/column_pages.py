@@ -9,8 +9,6 @@ The server does not hash an edge on arrival. Verification hashes every stored ed
 that gives the id under which the client sent it (``jobs/ingest/tally.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from compression import zstd
 from itertools import chain

@@ -9,8 +9,6 @@ probability below 10^-10. Entities have 96 bits, since any two that collide woul
 alarm. Like the checksums, this detects damage, but not forgery.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final, NamedTuple

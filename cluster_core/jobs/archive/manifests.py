@@ -16,8 +16,6 @@ Outside the history, timestamps, CIDs and hashes are text in the files, and numb
 memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 

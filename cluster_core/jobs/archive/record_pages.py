@@ -3,8 +3,6 @@
 The server only selects records (``graph/model/records.py``), and the client decodes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import Final, Literal

@@ -8,8 +8,6 @@
     <cluster>/<time>-increment/…
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import suppress

@@ -6,8 +6,6 @@ row carries the hash of the row it replaces, so new rows alone suffice to update
 loads use a second kind; see :class:`ChecksumKind`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, auto
 from hashlib import sha256

@@ -11,8 +11,6 @@ segment's name::
 The blocks of the versions follow in row order, so the name authenticates every byte.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from compression import zstd

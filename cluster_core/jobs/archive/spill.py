@@ -1,7 +1,5 @@
 """Hash partitioning of fixed-size records, which spills to a temporary file."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

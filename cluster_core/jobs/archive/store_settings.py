@@ -4,8 +4,6 @@ obstore panics on a malformed URL or header value, and none of its errors names 
 messages here name the variable and never quote its value, which may be a secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -5,8 +5,6 @@ Credentials, regions and endpoints come from the environment (``AWS_*``, ``GOOGL
 are woken by its own threads, which abort the process if they need the interpreter during shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -5,8 +5,6 @@ A target is a folder (``/var/backups/kotoba``) or an object store prefix (``s3:/
 admin key could write files anywhere the process can, and send its credentials to any host.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

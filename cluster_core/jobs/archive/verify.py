@@ -9,8 +9,6 @@
 Each segment is read once. Links are checked afterwards, one database at a time (``link_check.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable

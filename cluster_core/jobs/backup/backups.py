@@ -1,7 +1,5 @@
 """Backup service of a server: administrative requests and the background loop that runs jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

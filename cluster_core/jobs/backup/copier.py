@@ -6,8 +6,6 @@ so a dead server's work resumes from its last segment and a corrupt replica is o
 are preferred, and among them the least used.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

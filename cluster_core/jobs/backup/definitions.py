@@ -1,7 +1,5 @@
 """The definitions that a backup saves: indexes, API keys, and the history of the catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from cluster_core.catalog import journal

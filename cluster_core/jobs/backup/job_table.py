@@ -5,8 +5,6 @@ partition's progress is stored beside the job, and the next leader resumes from 
 listed there count, whatever an abandoned server may still write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from hashlib import sha256
 from typing import Final

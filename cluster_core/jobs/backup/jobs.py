@@ -10,8 +10,6 @@ compare, so a hole in the chain is found then rather than at restore time.
 Fields that b302fe0 lacks have defaults that mean ``neo4j`` alone, since it drops them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal
 

@@ -9,8 +9,6 @@ log, which has the lowest pin and the table's version (``replication/mvcc_gc.py`
    soon as a disk is full. A forgotten pin must not fill the disks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

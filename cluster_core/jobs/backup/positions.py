@@ -11,8 +11,6 @@ carry that state, and servers below cluster version 13 would take both for the e
     G · key                                          in the second pass
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

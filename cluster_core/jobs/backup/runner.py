@@ -8,8 +8,6 @@ therefore be interrupted anywhere, and the next leader repeats it:
 3. *copying*: write ``job.json``, check that every server sees it, copy, write ``backup.json``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

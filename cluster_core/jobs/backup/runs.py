@@ -7,8 +7,6 @@ versions that cannot be visible. Any replica can continue where a run of another
 The caller ensures that the timestamp is closed, and checks afterwards that its history was kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

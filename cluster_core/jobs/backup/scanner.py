@@ -7,8 +7,6 @@ The caller ensures that the replica has applied everything up to the backup's en
 reading that it has kept its history since the backup's start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from hashlib import sha256
 from itertools import compress

@@ -4,8 +4,6 @@ Each segment is a separate scan, so none blocks compaction for long. The scan st
 backup's end is closed on the replica, and is valid only if the replica kept its history throughout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -8,8 +8,6 @@ two parts: its earliest state in full, and the changes since. A reused name ther
 continues its predecessor's chain. Requests name a database by id, because group numbers are reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -42,8 +42,6 @@ partly rewritten set of stores cannot yield a second plan: either the first is a
 or the remaining stores are abandoned.
 """
 
-from __future__ import annotations
-
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, StoreInspection, inspect
 from cluster_core.jobs.disaster_recovery.planning import PartitionPlan, RecoveryPlan, plan
 from cluster_core.jobs.disaster_recovery.rewrite import rewrite

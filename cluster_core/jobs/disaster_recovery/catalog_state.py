@@ -4,8 +4,6 @@ Bootstrap recreates the member list and partition tables. API keys and all other
 over unchanged, except for indexes, of which partitions may know more than the meta group does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

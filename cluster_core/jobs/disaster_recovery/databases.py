@@ -4,8 +4,6 @@ The catalog of the meta group's surviving replica decides. A database that it ha
 dropped, even if a survivor has yet to delete its replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from cluster_core.catalog.database_table import DatabaseRow, DatabaseTable, decode_row

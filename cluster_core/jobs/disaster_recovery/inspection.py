@@ -1,7 +1,5 @@
 """Store inspection for disaster recovery: the metadata that a plan needs, without graph data."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Store rewrite for disaster recovery: one atomic write moves a survivor to the new cluster."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from cluster_core.catalog.servers.identity import Identity, membership_records

@@ -9,8 +9,6 @@ The result is marked as salvaged: it may have forgotten votes, so it only ever s
 new cluster that a recovery founds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Final

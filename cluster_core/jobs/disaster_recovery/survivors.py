@@ -1,7 +1,5 @@
 """Surviving replicas of one group: chooses the one that continues, and estimates the data loss."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Backpressure for ingest: a bound on the bytes in flight."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -10,8 +10,6 @@ only the field order is repeated. ``test_keys_of_rows.py`` checks that both path
 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import lru_cache

@@ -5,12 +5,10 @@ On a matrix it costs 0.01 µs per row. Each call has microseconds of overhead, s
 a few hundred rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from importlib import import_module
 from itertools import accumulate, pairwise
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 __all__ = [
     "Column",
@@ -47,8 +45,8 @@ if TYPE_CHECKING:
 else:
     np = _Numpy()
 
-Matrix: TypeAlias = "NDArray[np.uint8]"
-Column: TypeAlias = "NDArray[Any]"
+type Matrix = NDArray[np.uint8]
+type Column = NDArray[Any]
 """One value per row."""
 
 

@@ -1,7 +1,5 @@
 """Chain cache: the backups that a running restore loads. A target may have thousands."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -5,8 +5,6 @@ deposed leader may continue for a while: its requests either duplicate its succe
 mode turn that the partitions have left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -5,8 +5,6 @@ column family under their first keys, interleaved with those of other runs. A sc
 chunk has seen every key below that chunk's first, so a merge holds only one chunk per run.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from compression import zstd

@@ -14,8 +14,6 @@ Each database has its own job. To restore a cluster, the job of ``neo4j`` begins
 running one *part* job for each other database (``new_databases.py``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

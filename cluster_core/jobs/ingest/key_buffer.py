@@ -10,8 +10,6 @@ partition together, and a leader logs the unique keys from several partitions to
 Buffered keys are not durable. A sender gets its response when the entry with its keys is applied.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -9,8 +9,6 @@ In the restore of a cluster, the job of ``neo4j`` creates the other databases a 
 reports their obstacles as its own, and publishes or drops them all.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress

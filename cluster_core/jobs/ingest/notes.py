@@ -4,8 +4,6 @@ Each note has the command that resolves it. Two states are compared as sets of *
 "the user ada has the role reader".
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -7,8 +7,6 @@ Three quarters of all pairs are adjacency and label entries, whose value is ``PR
 only those has no object per value either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Annotated, Final

@@ -5,8 +5,6 @@ own log and proposes without yielding in between. However late a request arrives
 before the partition was found empty, or after it was opened or emptied.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable

@@ -1,7 +1,5 @@
 """Restore planning: checks a request against the backups, and builds the job that executes it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple

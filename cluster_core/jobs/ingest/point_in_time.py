@@ -8,8 +8,6 @@ A restore never revives a credential: it compares with the newest backup, and di
 lacks.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

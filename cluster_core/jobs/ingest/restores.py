@@ -4,8 +4,6 @@ The client of a bulk load also sends the segments and signals the end. Every req
 retry after a lost response.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final, Literal

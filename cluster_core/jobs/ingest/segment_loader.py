@@ -5,8 +5,6 @@ any segment, in any order. Entries that depend on the latest version (labels, pr
 unique keys) are built after all segments have arrived (``verifier.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from hashlib import sha256
 from itertools import chain

@@ -1,7 +1,5 @@
 """Admission control for backup segments: bounds those in flight by the server's memory budget."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final

@@ -11,8 +11,6 @@ After the last file of a table range, a further entry drops its runs. That entry
 in the log, so every replica has each pair in a run or in a file, and a repeated merge misses none.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Step cache: per-partition state that a leader keeps between ingest steps, only to save work."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.common.types import GroupId

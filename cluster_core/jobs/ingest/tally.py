@@ -6,8 +6,6 @@ first-version records of ``graph/model/records.py`` and ``hash_of`` in ``archive
 and constants come from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from hashlib import sha256
 from itertools import compress

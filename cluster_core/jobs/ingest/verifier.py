@@ -8,8 +8,6 @@ The scan proceeds in steps, and a new leader can run the next one. It only lacks
 the vertices scanned so far, and looks each up instead.
 """
 
-from __future__ import annotations
-
 import itertools
 from array import array
 from collections.abc import Callable

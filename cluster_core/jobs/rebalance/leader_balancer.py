@@ -8,8 +8,6 @@ There are four kinds of leader transfer:
 - *on request*: to a server that an operator named, which becomes the preferred leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final

@@ -17,8 +17,6 @@ then, a replica is removed only by a catalog that has assigned its id, and a ret
 created again: a rebuilt meta replica may be older than the replicas beside it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -11,8 +11,6 @@ The estimate is the average time of recent copies multiplied by the number left.
 because hashing makes partitions similar in size, and a few are always copied concurrently.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Mapping

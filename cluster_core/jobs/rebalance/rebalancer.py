@@ -15,8 +15,6 @@ if an operator has given it up. The same applies if it keeps running without its
 operator removes members.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final

@@ -12,8 +12,6 @@ accepts reports only for its current version. So once a replica outside the conf
 from the table, every later leader has seen that it is unwanted, and never adds it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection

@@ -4,8 +4,6 @@ Most partitions have few changes in a window, or none. Local replicas share segm
 with few yields: on a busy server each yield costs a whole loop iteration and adds to the lag.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.catalog.database_table import DatabaseInfo

@@ -6,8 +6,6 @@ entry that changes the cluster's role changes the modes of all databases too (:m
 the role is reached once all their partitions have those (:meth:`enter`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, Protocol

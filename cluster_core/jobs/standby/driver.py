@@ -5,8 +5,6 @@ state and records each step by compare-and-set. Work is cancelled as soon as the
 a promotion never waits for the primary.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

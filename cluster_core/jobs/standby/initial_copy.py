@@ -5,8 +5,6 @@ timestamp is chosen after all partitions have stopped closing timestamps, and ab
 this cluster's closed timestamp never moves back.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -7,8 +7,6 @@ write at or below N, and no later entry writes at or below the closed timestamp.
 indexes stay the same, a standby that has reached N has everything up to the closed timestamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

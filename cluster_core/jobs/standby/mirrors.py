@@ -10,8 +10,6 @@ delays no other. Quiet databases (``listing.py``) have no task: one entry advanc
 One pin on the primary serves all databases. While one is stalled, the pin is renewed where it is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

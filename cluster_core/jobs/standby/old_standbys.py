@@ -4,8 +4,6 @@ A primary serves such a standby only while it has no other database, and creates
 follows. Every standby has a pin, and counts as old until the catalog records that it is not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -12,8 +12,6 @@ includes an *undo record* of the keys it wrote. Three rules apply:
 3. Requests from an earlier window or another mode turn are rejected, however late they arrive.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Annotated, Final
 

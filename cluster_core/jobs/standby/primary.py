@@ -5,8 +5,6 @@ writing. It then commits each step of a planned switchover in its meta group, un
 number: it is fenced once, and then either cancels or hands over, never both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@ Every request names the cluster it is meant for, and only that cluster serves it
 may now lead to another cluster or back to the sender. Requests may be repeated or arrive late.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

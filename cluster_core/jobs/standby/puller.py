@@ -4,8 +4,6 @@ The entry that confirms a window records its end, and the log index that a repli
 must have applied. Every server treats that as the closed timestamp, so it is what reads see.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

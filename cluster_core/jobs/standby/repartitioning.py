@@ -14,8 +14,6 @@ A standby never sends such a record back, since it is older than any window that
 former primary therefore keeps its own.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -13,8 +13,6 @@ it may be the last server left. It releases them when:
 Writes stay held while the cluster is being fenced. After that, its logs refuse them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Retry loop of standby replication: repeats a step, and reports an error once it lasts."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A standby's initial copy reads them from its primary, and a clone from its own c
 commits the progress after each round. A round that fails is repeated, since loading is idempotent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -3,8 +3,6 @@
 Every request is safe to retry after a lost response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -14,8 +14,6 @@ partitions to that mode (``driver.py``). This is also the state of ``neo4j``; th
 have one each (``databases.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ A row alone gives its record, version pointer and adjacency entries. Label, prop
 entries and the change record also need the previous version, which the partition's leader has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, cast
 

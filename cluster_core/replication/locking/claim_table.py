@@ -14,8 +14,6 @@ Demotion breaks a deadlock. No client has seen a claim that is only granted, so 
 give it up unnoticed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import insort
 from collections.abc import Callable, Collection, Iterable, Iterator

@@ -9,8 +9,6 @@ Keys are user keys of entities and unique keys, and adjacency prefixes, as in a 
 the keys of dictionaries, which unlike sets keep their order.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain

@@ -4,8 +4,6 @@ Intents are replicated state, keyed by transaction id. Every replica indexes the
 memory. A read at T waits for those that were prepared at or below T and could change its answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterator
 from typing import Final

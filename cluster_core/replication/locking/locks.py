@@ -4,8 +4,6 @@ SHARED requires a vertex to keep existing, WRITE changes an entity's record, and
 or deletes the entity. Edges of one hub can therefore be created concurrently, and no edge dangles.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from operator import itemgetter

@@ -14,8 +14,6 @@ The lock is tested against writes, and never against other claims, so nobody wai
 every claim of a serializable transaction, it only spares a conflict: the commit validates anyway.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from functools import cache, cached_property, partial

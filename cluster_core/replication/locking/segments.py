@@ -11,8 +11,6 @@ A partition that lacks its last segment thus discards the others, even if the re
 One that has resolved a segment resolves the others alike, even if the record is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

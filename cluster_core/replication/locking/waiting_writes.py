@@ -5,8 +5,6 @@ released. Once a write has waited for some time, the younger read sets that it t
 Only the leader's memory has this, and no guarantee but progress depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ that sent it. Database ids are never reused. The default database uses the plain
 servers of all releases know.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -12,8 +12,6 @@ another encoding, such as ``encode_message`` for property values. Names and enco
 protocol, so a release never changes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final

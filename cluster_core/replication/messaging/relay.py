@@ -26,8 +26,6 @@ A *tunnel* follows a fixed route of direct links::
 Earlier releases ignore relay frames, so they neither forward nor accept a tunnel.
 """
 
-from __future__ import annotations
-
 import enum
 import logging
 import math

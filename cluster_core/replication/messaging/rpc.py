@@ -15,8 +15,6 @@ Only probes, *timeless* requests and their responses carry no clock. They detect
 failures, so they must get through even when a clock is wrong.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from abc import ABC, abstractmethod

@@ -4,8 +4,6 @@ A transfer uses separate calls, so that it delays no heartbeat. While the direct
 receiver is broken, its requests share the tunnel with the other frames (``messaging/relay.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final

@@ -6,8 +6,6 @@ cannot ingest this server's files. A server that is short of disk space sends pa
 moving its replicas away must need none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from itertools import chain, pairwise
 from typing import Final

@@ -12,8 +12,6 @@ Every response reports the receiver's position, so any request may be repeated a
 or a restart of the receiver. The sender repeats Begin as a keepalive while it writes an SST file.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 

@@ -10,8 +10,6 @@ before. The new state is at least as up-to-date (§5.4.1), so a server that cras
 then votes by the snapshot's last entry refuses no candidate wrongly.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

@@ -10,8 +10,6 @@ The log after the snapshot's index is retained during the transfer and while the
 (``raft/progress.py``), however fast writes arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter, defaultdict

@@ -11,8 +11,6 @@ marker with everything needed to finish. SST files bypass that order, so they wa
 the marker.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from hashlib import sha256

@@ -14,8 +14,6 @@ same code scores the entries that tantivy does not hold yet.
 - ``structure.py`` combines the parts.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cluster_core.search.text.analyzers import ANALYZERS

@@ -8,8 +8,6 @@ Where Lucene has another stemmer than tantivy, neither finds all that the other 
 language has a *secondary* analyzer with Lucene's, and its text is indexed and searched both ways.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable

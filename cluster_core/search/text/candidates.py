@@ -4,8 +4,6 @@ Most queries fit in one call. A larger one is searched in parts, whose scores ar
 so that it holds the automata of one part at a time and can stop after any of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice

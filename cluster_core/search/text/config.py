@@ -1,7 +1,5 @@
 """Validation of a full-text index's ``indexConfig``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@ A property's words are one string, with a space on both sides of each word. That
 never put a space or one of the markers below into a word.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final, TypeAlias

@@ -4,8 +4,6 @@ Each scores by BM25, times its similarity. They share the document frequency of 
 them, since a rare misspelling would otherwise outrank the word itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Final

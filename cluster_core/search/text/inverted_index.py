@@ -8,8 +8,6 @@ The index is in memory, so it opens no file. A writer exists only during an upda
 has no threads and no buffers. Freeing an open writer would hold the interpreter lock for 0.3 s.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -8,8 +8,6 @@ is too large, each word of the vocabulary is tested instead. For a phrase that r
 word many times, tantivy only requires the words, and the exact scoring checks their order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple

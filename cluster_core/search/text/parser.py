@@ -11,8 +11,6 @@ without any word, such as a stop word, is left out.
 tantivy's own parser reads another language: it has no ``||``, ``!``, fuzzy terms or wildcards.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

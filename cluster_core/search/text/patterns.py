@@ -3,8 +3,6 @@
 Expressions are translated to the syntax that RE2 and tantivy share. Neither backtracks.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import lru_cache

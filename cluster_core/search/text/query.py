@@ -3,8 +3,6 @@
 A ``field`` is the position of an indexed property. The fields of a secondary analyzer follow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias

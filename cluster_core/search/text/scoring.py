@@ -6,8 +6,6 @@ scores above 0, so 0 stands for no match. Scores are rounded to 32-bit floats, a
 It uses lists: most searches score under 20 entries, for which numpy takes several times as long.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections import Counter

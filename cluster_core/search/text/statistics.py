@@ -10,8 +10,6 @@ the words of each field, and the documents with each term. Those of disjoint row
 across servers.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -7,8 +7,6 @@ Arabic. ``tests/oracle/test_full_text.py`` compares them with Neo4j.
 A stemmer takes a lowercase word. A *spelling* also applies to patterns, which are not stemmed.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable

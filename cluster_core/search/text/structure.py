@@ -7,8 +7,6 @@ With a secondary analyzer, an entry has a second field for each property. A *red
 without them, as 0.5.0 did, and takes half the memory.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Every reader sees their findings, so these name no backup target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

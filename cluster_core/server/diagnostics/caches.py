@@ -1,7 +1,5 @@
 """Diagnostic rules for caches and search indexes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cluster_core.common.types import name_of

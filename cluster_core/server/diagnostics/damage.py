@@ -1,7 +1,5 @@
 """Diagnostic rules for damaged stores and their repair."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Diagnostic rules for expiry policies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cluster_core.common.reports.metrics import ExpiryStatus

@@ -1,7 +1,5 @@
 """Input and output types of the diagnostic rules: facts and issues."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypedDict

@@ -1,7 +1,5 @@
 """Diagnostic rules for clocks and disks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from statistics import median_low
 from typing import Final

@@ -1,7 +1,5 @@
 """Diagnostic rules for hosts: security settings, certificates, program versions and tasks."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

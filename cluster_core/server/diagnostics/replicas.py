@@ -1,7 +1,5 @@
 """Diagnostic rules for missing, diverged or unmovable replicas, and for conflicted indexes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

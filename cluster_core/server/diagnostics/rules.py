@@ -1,7 +1,5 @@
 """The registry of diagnostic rules, and their evaluation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, get_args

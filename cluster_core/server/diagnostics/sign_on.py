@@ -1,7 +1,5 @@
 """Diagnostic rules for single sign-on, whose settings and keys each server holds for itself."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

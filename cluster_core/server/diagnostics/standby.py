@@ -1,7 +1,5 @@
 """Diagnostic rules for standby replication. Every reader sees them, so they name no address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

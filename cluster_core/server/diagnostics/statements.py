@@ -1,7 +1,5 @@
 """Diagnostic rule for missing indexes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import Final

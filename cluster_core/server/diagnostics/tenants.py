@@ -1,7 +1,5 @@
 """Diagnostic rule for the limits that tenants share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cluster_core.common.named_graphs import GRAPH_MEMORY

@@ -1,7 +1,5 @@
 """Commands and phrases that several diagnostic rules share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.types import NodeName

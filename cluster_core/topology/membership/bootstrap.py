@@ -24,8 +24,6 @@ A first user's password is compared and stored only as a slow hash. Its salt is 
 which is random and which every server derives from the complete set, so equal passwords agree.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from hashlib import sha256

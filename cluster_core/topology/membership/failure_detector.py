@@ -15,8 +15,6 @@ each other that carry constant traffic.
 on them. Times are seconds on one monotonic clock, which in a server is its :class:`AwakeTime`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

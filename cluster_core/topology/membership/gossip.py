@@ -28,8 +28,6 @@ times as long as one with three confirmations. *Buddy system*: a server that hea
 notifies it at once.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable
 from typing import Annotated, Final, NamedTuple

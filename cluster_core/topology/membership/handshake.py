@@ -14,8 +14,6 @@ Before any frame is sent, each server states its cluster, name and store, and ch
 A refusal says what is wrong, but reveals no id that the peer did not send.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

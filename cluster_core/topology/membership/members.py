@@ -19,8 +19,6 @@ lost its disk has forgotten its votes, and returns as a new member with the same
 to reach that group, which holds all other tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final, Literal
 

@@ -10,8 +10,6 @@ partition is left alone unless it is moving to a server that is leaving. The pri
 Neither undoes the other and both terminate, so the placement converges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain, islice
 

@@ -1,7 +1,5 @@
 """Distribution statistics: how evenly replicas and leaders are spread. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The partitions are placed one by one, on the servers that have the fewest of thi
 the fewest of all. So a large database is spread by itself, and small ones fill the gaps.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final

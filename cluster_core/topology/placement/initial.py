@@ -5,8 +5,6 @@ algorithm without affecting existing clusters. Partitions are placed on a hash r
 and then balanced, so that nothing moves in a new cluster. A witness is a learner of every group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Final
 

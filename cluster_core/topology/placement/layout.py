@@ -1,7 +1,5 @@
 """Placement model for the balancer: the desired replicas and the status of each server."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from itertools import chain

@@ -4,8 +4,6 @@ Replicas move one hop at a time (``loads.py``). Balancing leaders only reorders 
 voters, and moves no data.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from functools import cached_property

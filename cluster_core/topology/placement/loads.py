@@ -10,8 +10,6 @@ a shortest chain, usually one hop, and makes its *last* hop. That never makes th
 leaves a shorter chain for the next call.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from math import ceil, floor

@@ -7,8 +7,6 @@ one zone would keep three voters for lack of servers elsewhere. Three become one
 leaves two members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

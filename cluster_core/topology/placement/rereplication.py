@@ -8,8 +8,6 @@
 - Witnesses are learners of every partition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from cluster_core.common.types import GroupId, NodeId

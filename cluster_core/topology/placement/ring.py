@@ -8,8 +8,6 @@ join or departure still moves little more than one server's share.
 Everything here is deterministic, so all bootstrapping servers compute the same placement.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A share is proportional to the server's weight, within limits: a server has at m
 partition, and a zone only a few (``zones.py``). Any excess is divided among the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 
 from cluster_core.common.types import NodeId

@@ -14,8 +14,6 @@ A replica id is never reused, because a server forgets its votes when it deletes
 may take a replica back only while it is still in the group; after that it gets a new id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -7,8 +7,6 @@ voters are meant to survive two failures. With fewer than three there is no guar
 are spread as far as balance allows. A server without a zone is its own zone.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

@@ -11,8 +11,6 @@ The life of a request::
 ``requester.py`` routes and asks, ``probes.py`` probes, and ``waiting_policy.py`` decides.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ A grant blocks new writes, but intents may have been prepared before it. So the 
 those, and only then reports whether the claimed data is still that of the claimant's snapshot.
 """
 
-from __future__ import annotations
-
 import asyncio
 from enum import Enum, auto
 from math import inf

@@ -6,8 +6,6 @@ A waiter finds deadlocks by *edge chasing*: it follows what each blocker waits f
 back to itself. ``waiting_policy.py`` decides which member of the cycle gives way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final

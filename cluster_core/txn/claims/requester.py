@@ -4,8 +4,6 @@ It makes no decisions. Servers are listed in a fixed order, so claims that are r
 not deadlock.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cluster_core.common.scheduling.deadlines import within

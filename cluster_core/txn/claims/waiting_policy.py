@@ -24,8 +24,6 @@ No write fails for a precision lock, which no client has asked for. Under either
 ``yield`` it also lifts that of an idle holder. The holder keeps its other claims.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum

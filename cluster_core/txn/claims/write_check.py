@@ -13,8 +13,6 @@ locks in its read set, and their partitions take part in it:
    (``read_validation.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests administration commands and the privileges of statements with the official driver."""
 
-from __future__ import annotations
-
 import json
 import logging
 

@@ -1,7 +1,5 @@
 """Tests Bolt connections on a socket, against a fake database."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """Tests the choice between strong and causal reads over Bolt."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

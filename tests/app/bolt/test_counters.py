@@ -1,7 +1,5 @@
 """Tests the counters of a statement: its operations over Bolt, and its net effect over HTTP."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 import pytest_asyncio

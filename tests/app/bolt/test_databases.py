@@ -1,7 +1,5 @@
 """Tests several databases with the official driver: their commands, selection and isolation."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 import pytest_asyncio

@@ -1,7 +1,5 @@
 """Tests the addresses that clients get with ``--bolt-routing=dialled``."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests Neo4j's official Python driver against a complete server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

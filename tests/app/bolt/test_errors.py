@@ -1,7 +1,5 @@
 """Error codes and message fragments that programs written for Neo4j test for."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

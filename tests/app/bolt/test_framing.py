@@ -1,7 +1,5 @@
 """Tests Bolt version negotiation and chunking."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.errors import TooLarge

@@ -1,7 +1,5 @@
 """Tests the GQL statuses of results and errors. ``tests/oracle`` checks the table with Neo4j."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 from neo4j import AsyncGraphDatabase

@@ -4,8 +4,6 @@ The server and its markers are those of ``test_database_isolation.py``. The requ
 tables of messages, procedures and SHOW commands.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import asynccontextmanager
 

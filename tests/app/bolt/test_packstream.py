@@ -1,7 +1,5 @@
 """Tests PackStream against the codec of Neo4j's official driver."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any
 

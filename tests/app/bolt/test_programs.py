@@ -1,7 +1,5 @@
 """Tests programs written for Neo4j against real servers with API keys and TLS."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import subprocess

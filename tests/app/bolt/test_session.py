@@ -1,7 +1,5 @@
 """Tests the Bolt session state machine."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

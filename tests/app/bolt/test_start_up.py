@@ -1,7 +1,5 @@
 """Replays what Neo4j Browser and NeoDash ask after they connect, and checks the answers."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 from neo4j import AsyncGraphDatabase

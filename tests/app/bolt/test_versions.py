@@ -1,7 +1,5 @@
 """Tests what differs between Bolt versions, with the official driver restricted to each."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """A minimal Bolt client, for protocol details that a driver would hide."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Generator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Random graphs with every property type, and a comparable form of the files exported from them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from math import inf, nan

@@ -1,7 +1,5 @@
 """Tests of ``kotoba backups`` and ``verify`` on a folder, and of ``backup`` with a fake server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

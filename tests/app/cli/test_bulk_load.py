@@ -1,7 +1,5 @@
 """Tests of ``kotoba import --bulk`` and ``kotoba restore`` against a real server."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that an import survives kill -9 and an export round trip with each row exactly once."""
 
-from __future__ import annotations
-
 import csv
 import json
 import signal

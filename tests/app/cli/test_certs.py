@@ -1,7 +1,5 @@
 """Tests of ``kotoba-cluster certs``."""
 
-from __future__ import annotations
-
 import shlex
 import stat
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Tests of the basic client commands and their output."""
 
-from __future__ import annotations
-
 import io
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of option parsing, help and usage errors of both programs."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of tab completion in the installed shells."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

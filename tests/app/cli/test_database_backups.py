@@ -1,7 +1,5 @@
 """Tests of backup, restore and import with ``--database``, against a real server."""
 
-from __future__ import annotations
-
 import json
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests of ``kotoba delete``: confirmation, retries and the summary."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

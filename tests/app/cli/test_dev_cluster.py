@@ -1,7 +1,5 @@
 """Tests of the local development cluster."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of ``kotoba distribution`` against a fake server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

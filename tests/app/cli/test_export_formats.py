@@ -1,7 +1,5 @@
 """Tests of exported files and Arrow responses, against a complete server."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import errno

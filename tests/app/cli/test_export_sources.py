@@ -1,7 +1,5 @@
 """Tests that record pages and queries export the same tables, from a pinned snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """Tests of the spool's use of the disk."""
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a server reachable from other machines starts only with all its protections."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of ``kotoba import --dry-run``, docs/use/csv.md, and the options of ``neo4j-admin``."""
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Tests of the output and exit codes of ``kotoba import`` and ``kotoba export``."""
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Tests of ``kotoba indexes`` against a fake server."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """An export that is cut short leaves nothing that could be taken for a result."""
 
-from __future__ import annotations
-
 import io
 import signal
 import subprocess

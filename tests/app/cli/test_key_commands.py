@@ -1,7 +1,5 @@
 """Tests of ``kotoba keys`` and of API key selection, against a fake server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

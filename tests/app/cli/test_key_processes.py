@@ -1,7 +1,5 @@
 """Tests of real servers that are bootstrapped with an admin key."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of ``kotoba members``, ``partitions`` and ``rebalance`` against a fake server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

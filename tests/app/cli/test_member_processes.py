@@ -1,7 +1,5 @@
 """Tests of the membership commands while a real server joins and leaves."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

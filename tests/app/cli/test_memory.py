@@ -1,7 +1,5 @@
 """Tests of the usable memory, and of the budget that is derived from it."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

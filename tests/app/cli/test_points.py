@@ -1,7 +1,5 @@
 """Tests of points in import, export, the Python client and the shell, against a complete server."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

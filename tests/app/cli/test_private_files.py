@@ -1,7 +1,5 @@
 """Tests that other users of the machine can read neither data nor secrets."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

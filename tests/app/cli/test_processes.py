@@ -1,7 +1,5 @@
 """Tests of startup, failure and shutdown of the commands as real processes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests of ``kotoba-cluster recover`` on stopped servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Tests of the server and client settings: loading, validation and the generated reference."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import fields
 from functools import partial

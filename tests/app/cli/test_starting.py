@@ -1,7 +1,5 @@
 """Tests that the command lines start without importing slow modules."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Final

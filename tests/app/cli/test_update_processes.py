@@ -1,7 +1,5 @@
 """Tests that ``import --update`` writes only what was edited, as seen in the change feed."""
 
-from __future__ import annotations
-
 import csv
 import json
 import subprocess

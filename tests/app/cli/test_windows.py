@@ -1,7 +1,5 @@
 """Tests that each command works on Windows, or says that it needs WSL. See ``windows.py``."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

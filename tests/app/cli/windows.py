@@ -4,8 +4,6 @@ It hides what only POSIX has, gives pipes a code page, and refuses to open a fol
 delete an open file. Paths, the console and ``sys.platform`` remain those of Linux.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import importlib

@@ -1,7 +1,5 @@
 """Tests how ``--processes`` derives the settings of each server on a machine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

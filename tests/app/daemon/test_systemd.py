@@ -1,7 +1,5 @@
 """Tests of the notifications to systemd. ``tests/test_production.py`` runs a whole server."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the demo's conversion of Python source to a graph."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the demo's outage measurement."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_server.cli.demo.failover import Acknowledged, measure_outage

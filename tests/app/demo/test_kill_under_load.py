@@ -1,7 +1,5 @@
 """Tests that three real servers survive a SIGKILL of their leader while clients write."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

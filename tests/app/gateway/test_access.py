@@ -1,7 +1,5 @@
 """Tests authentication, roles, rate limits and audit, for every documented route and role."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

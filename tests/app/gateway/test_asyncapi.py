@@ -1,7 +1,5 @@
 """Tests the AsyncAPI document of the event stream."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

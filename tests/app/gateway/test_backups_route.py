@@ -1,7 +1,5 @@
 """Tests the backup, pin and archive endpoints against a fake database."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

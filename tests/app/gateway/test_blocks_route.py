@@ -1,7 +1,5 @@
 """Tests ``POST /v1/blocks``, which returns many blocks as one CAR archive."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests the bulk delete endpoints."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests the problem document that each kind of invalid request gets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests ``POST /v1/cypher`` against a fake database that echoes the parameters."""
 
-from __future__ import annotations
-
 import json
 import logging
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests how the dashboard's page and static files are served."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests the routes that manage databases, and the path prefix."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.hlc import last_of_ms

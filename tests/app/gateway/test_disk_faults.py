@@ -1,7 +1,5 @@
 """Tests the responses and logs of a real store whose disk fails or is full."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests ``GET /v1/distribution``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests the endpoints that read nodes, edges and blocks by CID."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests the WebSocket event stream."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests the fast path, and that the FastAPI endpoints of its routes respond in the same way."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that a change feed resumes at another server process after its server is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Tests the standby cluster endpoints against a fake database."""
 
-from __future__ import annotations
-
 import logging
 
 import httpx

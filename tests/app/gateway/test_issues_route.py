@@ -1,7 +1,5 @@
 """Tests ``GET /v1/issues``."""
 
-from __future__ import annotations
-
 import httpx
 
 from cluster_core.server.diagnostics import issues_in

@@ -1,7 +1,5 @@
 """Tests large Cypher parameters and their memory budget, over HTTP and Bolt."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """Tests a gateway that loads FastAPI only when a request needs it."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests the membership and rebalancing endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

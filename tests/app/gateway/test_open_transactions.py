@@ -1,7 +1,5 @@
 """Tests of explicit Cypher transactions over HTTP."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import httpx

@@ -1,7 +1,5 @@
 """Tests the OpenAPI document and the documentation pages."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from itertools import combinations

@@ -3,8 +3,6 @@
 The first request of a connection always goes the usual way; so each is asked twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

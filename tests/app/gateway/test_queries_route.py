@@ -1,7 +1,5 @@
 """Tests the JSON query and explain endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests the X-Request-Id header."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

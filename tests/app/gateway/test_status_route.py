@@ -1,7 +1,5 @@
 """Tests the status, health, partition and metrics endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

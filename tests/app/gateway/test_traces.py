@@ -1,7 +1,5 @@
 """Tests the gateway's OpenTelemetry spans with an in-memory exporter."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 from opentelemetry import trace

@@ -1,7 +1,5 @@
 """Tests ``POST /v1/transactions``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import httpx

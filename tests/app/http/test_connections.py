@@ -1,7 +1,5 @@
 """Tests connection limits and timeouts for unauthenticated clients, and the exemption of peers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

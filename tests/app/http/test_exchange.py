@@ -1,7 +1,5 @@
 """Tests that the HTTP fast path parses and responds exactly as uvicorn does."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests the HTTP and WebSocket protocols with refused, malformed and fragmented requests."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests the embedded server's accept loop and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

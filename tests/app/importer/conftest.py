@@ -1,7 +1,5 @@
 """Fixtures for the import and export tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import SimpleNamespace
 

@@ -2,8 +2,6 @@
 nonce.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Reads files as ``kotoba import`` plans them."""
 
-from __future__ import annotations
-
 from contextlib import chdir, closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the columnar and row-by-row paths of a bulk load produce the same result."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import closing

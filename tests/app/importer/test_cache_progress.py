@@ -1,7 +1,5 @@
 """Tests of a bulk load's wait for the column cache, which must always end without an error."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of import header parsing and value conversion."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

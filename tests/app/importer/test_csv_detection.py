@@ -1,7 +1,5 @@
 """Tests that a CSV file, however it was saved, reads like a clean one or is refused by cause."""
 
-from __future__ import annotations
-
 import gzip
 from contextlib import closing
 from hashlib import sha256

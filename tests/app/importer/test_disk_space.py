@@ -1,7 +1,5 @@
 """Tests of the warning about a small disk, and of a ledger whose disk is full."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

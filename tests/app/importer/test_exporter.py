@@ -1,7 +1,5 @@
 """Tests of the NDJSON and CAR exporter."""
 
-from __future__ import annotations
-
 import io
 import os
 from hashlib import sha256

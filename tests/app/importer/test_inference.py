@@ -1,7 +1,5 @@
 """Tests of type inference, and of notations that only a whole column shows."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the import loader: chunks, retries, resumption and failed rows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

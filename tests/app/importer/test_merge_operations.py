@@ -1,7 +1,5 @@
 """Tests of the conversion of rows to merge operations."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

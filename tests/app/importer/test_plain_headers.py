@@ -1,7 +1,5 @@
 """Tests of the roles that plain headers imply, and of ``--map``."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_server.command_errors import CommandFailed

@@ -1,7 +1,5 @@
 """Tests of the progress display."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the progress display of a restore or bulk load."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock, patch
 
 import msgspec

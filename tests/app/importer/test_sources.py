@@ -1,7 +1,5 @@
 """Tests of the CSV and NDJSON readers."""
 
-from __future__ import annotations
-
 import gzip
 from contextlib import closing
 from itertools import accumulate, chain, product

@@ -1,7 +1,5 @@
 """Tests of the writes that an import with ``--update`` makes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs each test on uvloop, which servers use, and on the asyncio loop, which embedders may."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

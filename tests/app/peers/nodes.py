@@ -1,7 +1,5 @@
 """Test harness: two or three peer transports on loopback sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

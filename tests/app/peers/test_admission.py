@@ -1,7 +1,5 @@
 """Tests peer admission: only members may call or open a stream, each under its own name."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

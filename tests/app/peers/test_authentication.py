@@ -1,7 +1,5 @@
 """Tests that a proof of the cluster secret is valid for one request at one server only."""
 
-from __future__ import annotations
-
 from kotoba_server.peers import authentication
 from kotoba_server.peers.authentication import ClusterSecret, PeerAuthenticator
 

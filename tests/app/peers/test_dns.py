@@ -1,7 +1,5 @@
 """Tests DNS resolution when the name server does not respond for one name."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Tests the destination port of peer streams."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

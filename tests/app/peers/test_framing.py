@@ -1,7 +1,5 @@
 """Tests that peer frames survive any fragmentation of the stream."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests of ``LOAD CSV`` from URLs, against HTTP servers on the loopback interface."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Tests replica moves with the real HTTP transport and RocksDB."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests mutual TLS between servers on loopback sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

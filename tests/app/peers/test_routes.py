@@ -1,7 +1,5 @@
 """Tests that the internal endpoints keep the wire format that older servers expect."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

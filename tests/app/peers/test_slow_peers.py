@@ -1,7 +1,5 @@
 """Tests that peers connect however slow they are, and that abandoned attempts leave nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Tests snapshot transfer with the real HTTP transport and RocksDB."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import replace

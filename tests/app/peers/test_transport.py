@@ -1,7 +1,5 @@
 """Tests the peer transport: streams, calls, liveness and listening addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

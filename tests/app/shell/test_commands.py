@@ -1,7 +1,5 @@
 """Tests of the shell's commands, and of Neo4j's dumps, against a server in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Tests of the formatting of Cypher results."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

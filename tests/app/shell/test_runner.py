@@ -1,7 +1,5 @@
 """Tests of ``kotoba cypher`` and its prompt against a fake server."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterator

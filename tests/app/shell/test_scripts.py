@@ -1,7 +1,5 @@
 """Tests of the splitting of Cypher scripts into statements."""
 
-from __future__ import annotations
-
 import pytest
 
 from kotoba_server.cli import run

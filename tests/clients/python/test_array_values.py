@@ -1,7 +1,5 @@
 """Tests the encoding of numpy, pandas, polars and Arrow values as properties and parameters."""
 
-from __future__ import annotations
-
 import json
 from datetime import date, timedelta
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Tests the methods of the Python client against real servers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import takewhile

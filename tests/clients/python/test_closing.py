@@ -1,7 +1,5 @@
 """Tests that closing a generator of the Python client releases its socket and its tasks at once."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

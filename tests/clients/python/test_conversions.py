@@ -1,7 +1,5 @@
 """Tests the conversion of results to pandas, polars, Arrow and NetworkX, and access by index."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 import sys

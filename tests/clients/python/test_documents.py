@@ -1,7 +1,5 @@
 """Tests that the Python client matches the OpenAPI document and its generated code is current."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

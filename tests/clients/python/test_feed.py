@@ -1,7 +1,5 @@
 """Tests that the client's changefeed delivers only resolved changes, across reconnections."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

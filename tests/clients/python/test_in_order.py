@@ -1,7 +1,5 @@
 """Tests ``in_order``: bounded concurrent work whose results keep the input order."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

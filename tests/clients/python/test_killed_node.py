@@ -3,8 +3,6 @@
 Loads, merges, changefeeds and pagination must neither miss nor duplicate anything.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Tests that a client waits for a statement exactly as long as its server is alive."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Tests loading data frames into a real server, and reading them back."""
 
-from __future__ import annotations
-
 import warnings
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tests the notebook tables and the ``repr`` of results, in the client and in the embedding API."""
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import fromstring
 
 import msgspec

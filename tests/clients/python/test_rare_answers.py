@@ -1,7 +1,5 @@
 """Tests the Python client with mocks of responses that real servers rarely produce."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Tests request routing and the retry policy of the Python client."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the Python client with TLS and API keys, including writes led by another server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

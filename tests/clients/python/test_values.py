@@ -1,7 +1,5 @@
 """Tests the Python client's JSON encoding of values, operations and conditions."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal

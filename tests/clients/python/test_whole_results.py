@@ -1,7 +1,5 @@
 """Tests results on their way out and back: whole, with their types, and with an error's line."""
 
-from __future__ import annotations
-
 import io
 import pickle
 from datetime import date

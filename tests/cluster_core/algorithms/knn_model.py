@@ -1,7 +1,5 @@
 """A model of ``gds.knn`` in plain Python, which scores every pair by the formulas of GDS."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests of the graph algorithms against networkx, on seeded random multigraphs."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import tracemalloc

@@ -1,7 +1,5 @@
 """Tests of the approximate search of ``knn``, against all distances."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests of API key authentication and lockout protection on one server."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Tests of creating, backfilling and dropping indexes on one server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from itertools import pairwise

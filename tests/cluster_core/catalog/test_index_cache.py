@@ -1,7 +1,5 @@
 """Tests of the index catalog cache."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

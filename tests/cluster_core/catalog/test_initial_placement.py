@@ -1,7 +1,5 @@
 """Tests of the initial partition table of a new cluster."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 import msgspec

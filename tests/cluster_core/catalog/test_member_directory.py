@@ -1,7 +1,5 @@
 """Tests of the member directory and its handshake checks."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Tests of users, roles, limited keys and password checks on one server."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that the disk space, memory and work of the column cache grow no faster than its rows."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tracemalloc

@@ -1,7 +1,5 @@
 """Tests of how often the first use of properties decodes a record."""
 
-from __future__ import annotations
-
 from cluster_core.columns.reads import decoding
 from cluster_core.columns.tables import external_sort, payload_scan, table
 from cluster_core.columns.tables.payload_scan import PayloadScan

@@ -1,7 +1,5 @@
 """Tests of the column cache's files, on a real data folder and with threads."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Tests of the folders of derived data, where an operator has linked them to another disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.columns.files import folder as folder_module

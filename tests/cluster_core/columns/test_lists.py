@@ -1,7 +1,5 @@
 """Differential test: list properties from their columns, and from the store's records."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 

@@ -1,7 +1,5 @@
 """The vectorized parser of payloads agrees with decoding each of them."""
 
-from __future__ import annotations
-
 import math
 import random
 

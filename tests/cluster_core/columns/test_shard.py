@@ -1,7 +1,5 @@
 """Tests of the homes of rows, and of stripped records."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import numpy as np

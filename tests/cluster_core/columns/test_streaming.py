@@ -1,7 +1,5 @@
 """Tests of statements that lose the column cache's file after they have sent rows."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import asynccontextmanager
 

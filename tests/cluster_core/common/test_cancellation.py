@@ -1,7 +1,5 @@
 """Tests cancel scopes and shared timers."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from math import inf

@@ -1,7 +1,5 @@
 """Tests that a data folder of an unsupported format is refused untouched."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

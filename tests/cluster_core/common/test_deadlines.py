@@ -1,7 +1,5 @@
 """Tests of periodic timers, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

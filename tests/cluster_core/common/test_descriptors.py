@@ -1,7 +1,5 @@
 """Tests of the file descriptor budget."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.resources import descriptors

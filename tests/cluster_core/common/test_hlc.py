@@ -1,7 +1,5 @@
 """Tests of the hybrid logical clock and of timestamp formats."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests of gradual freeing and postponed garbage collection."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import subprocess

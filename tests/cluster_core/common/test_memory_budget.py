@@ -1,7 +1,5 @@
 """Tests of the memory budget: who gives way, and how work is refused."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

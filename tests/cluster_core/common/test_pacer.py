@@ -1,7 +1,5 @@
 """Tests the pacing of bulk work, on a simulated loop in which work takes virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of partition ranges."""
 
-from __future__ import annotations
-
 from random import Random
 
 from cluster_core.common.partitions import Partitions

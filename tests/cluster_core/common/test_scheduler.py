@@ -1,7 +1,5 @@
 """Tests the scheduler's invariants, on a simulated loop in which work takes virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from random import Random

@@ -1,7 +1,5 @@
 """Tests that the supervisor restarts and records crashed tasks, and that no code bypasses it."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import logging

@@ -1,7 +1,5 @@
 """Tests how tenants share slots and memory."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of when a time slice yields to the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 

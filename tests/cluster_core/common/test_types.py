@@ -1,7 +1,5 @@
 """Tests of the basic value types."""
 
-from __future__ import annotations
-
 from cluster_core.common.types import listing_order, title_of
 
 

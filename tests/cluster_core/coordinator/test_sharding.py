@@ -1,7 +1,5 @@
 """Tests of the decision to shard, the choice of holders, and the retries of a scatter."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import chain
 from types import SimpleNamespace

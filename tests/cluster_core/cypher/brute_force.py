@@ -4,8 +4,6 @@ The evaluation shares only the scalar operators and the accumulators with the en
 plan, no batches and no arrays.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Hypothesis strategies for Cypher values, biased towards edge cases."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import strategies as st

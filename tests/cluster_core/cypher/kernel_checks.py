@@ -1,7 +1,5 @@
 """Runs the kernels of a name on vectors, and compares their result with the row-wise one."""
 
-from __future__ import annotations
-
 from random import Random
 
 import numpy as np

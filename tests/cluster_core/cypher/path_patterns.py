@@ -1,7 +1,5 @@
 """Random path patterns, each as Cypher text and as a brute-force evaluator."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Tests of the time, memory and size limits of a statement."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Each statement ends with a semicolon, and each comment after it is one row of its result.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

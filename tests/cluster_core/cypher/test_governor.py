@@ -1,7 +1,5 @@
 """Tests of the resource governor, which shares time and memory among concurrent statements."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

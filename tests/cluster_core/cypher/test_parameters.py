@@ -1,7 +1,5 @@
 """Tests that Python objects are the same parameters in ``KotobaCluster`` as in the client."""
 
-from __future__ import annotations
-
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal

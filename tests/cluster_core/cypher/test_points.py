@@ -1,7 +1,5 @@
 """Tests of points in statements: as values, properties, index entries and unique keys."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import closing
 

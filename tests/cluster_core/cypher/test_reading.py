@@ -1,7 +1,5 @@
 """Tests of read-only statements on the graph of ``town.py``."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any

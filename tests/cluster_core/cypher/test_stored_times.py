@@ -1,7 +1,5 @@
 """Tests of temporal values as properties: in versions, indexes and unique keys."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

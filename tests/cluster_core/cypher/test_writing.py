@@ -1,7 +1,5 @@
 """Tests of the changes that updating statements make."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

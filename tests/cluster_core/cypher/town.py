@@ -1,7 +1,5 @@
 """A small test graph, and shorthands for querying it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

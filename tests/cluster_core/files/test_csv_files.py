@@ -1,7 +1,5 @@
 """Tests of the files of ``LOAD CSV``: their format, their bounds and the import folder."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import os

@@ -1,7 +1,5 @@
 """An in-memory graph that decomposes and evaluates writes without a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.config import LimitConfig

@@ -1,7 +1,5 @@
 """Hypothesis strategies for values, properties and operations."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from cluster_core.graph.model.spatial import Point

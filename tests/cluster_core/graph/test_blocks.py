@@ -1,7 +1,5 @@
 """Tests of the canonical DAG-CBOR encoding of blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha256
 

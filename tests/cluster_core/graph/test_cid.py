@@ -1,7 +1,5 @@
 """Tests of CID parsing and formatting."""
 
-from __future__ import annotations
-
 from base64 import b32encode
 from contextlib import suppress
 from hashlib import sha256

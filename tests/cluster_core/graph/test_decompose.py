@@ -1,7 +1,5 @@
 """Tests of the decomposition of operations into parts."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

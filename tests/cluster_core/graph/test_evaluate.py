@@ -1,7 +1,5 @@
 """Tests of the evaluation of parts into writes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that a bundle locks, writes and refuses exactly what its parts would one by one."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

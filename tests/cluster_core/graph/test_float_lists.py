@@ -1,7 +1,5 @@
 """Tests that lists of floats, which are encoded as a whole, give canonical blocks."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

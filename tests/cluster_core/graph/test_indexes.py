@@ -1,7 +1,5 @@
 """Tests of label and property index entries."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

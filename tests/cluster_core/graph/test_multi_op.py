@@ -1,7 +1,5 @@
 """Tests that a transaction has the effect of its operations in sequence, or no effect."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of operations: validation, fingerprints, nonces and placement."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

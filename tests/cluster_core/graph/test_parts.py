@@ -1,7 +1,5 @@
 """Tests of parts and the locks that they take."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 

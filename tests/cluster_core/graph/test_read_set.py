@@ -1,7 +1,5 @@
 """Tests of read sets: the writes that touch them, and rejection of malformed ones."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

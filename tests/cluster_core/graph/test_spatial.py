@@ -1,7 +1,5 @@
 """Tests of points: construction, geometry and encodings."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests of temporal values: text forms, calendar arithmetic and time zones."""
 
-from __future__ import annotations
-
 from datetime import date
 
 import pytest

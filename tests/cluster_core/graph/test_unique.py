@@ -1,7 +1,5 @@
 """Tests of unique keys and changes of their ownership."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

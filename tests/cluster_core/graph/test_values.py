@@ -1,7 +1,5 @@
 """Tests of property values: validation, JSON form and wire encoding."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Graphs and limits that the tests of JSON queries share."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from cluster_core.common.config import LimitConfig

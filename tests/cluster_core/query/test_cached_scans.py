@@ -1,7 +1,5 @@
 """Differential tests: JSON finds and counts give the same results from the cache and the store."""
 
-from __future__ import annotations
-
 import random
 from contextlib import asynccontextmanager
 

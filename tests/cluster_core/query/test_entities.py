@@ -1,7 +1,5 @@
 """Tests of JSON queries that read entities."""
 
-from __future__ import annotations
-
 from typing import cast
 
 import pytest

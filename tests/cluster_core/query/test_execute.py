@@ -1,7 +1,5 @@
 """Tests of the execution of JSON queries: deadlines, statistics and traversal rows."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

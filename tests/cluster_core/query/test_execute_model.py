@@ -4,8 +4,6 @@ The graph lies on two cluster nodes, so most queries cross the wire. Answers mus
 which node is asked or how the partitions are spread.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from random import Random

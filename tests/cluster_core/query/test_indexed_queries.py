@@ -1,7 +1,5 @@
 """Tests that indexed queries return the same results as scans, and read less."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Tests of JSON queries at their limits."""
 
-from __future__ import annotations
-
 from typing import cast
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that queries return both of two edges that share an id in different partitions."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Tests of JSON queries that return pages."""
 
-from __future__ import annotations
-
 from typing import Literal, cast
 
 import pytest

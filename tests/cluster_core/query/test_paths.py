@@ -1,7 +1,5 @@
 """Tests of JSON queries for paths."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Tests of JSON queries that read from another server."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.errors import (

@@ -4,8 +4,6 @@ Every query that touches partitions of both nodes travels through encoded bytes.
 Python over whole snapshots, so it knows nothing of keys, records, partitions or versions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace

@@ -7,8 +7,6 @@ members added, promoted, demoted, removed, and the disks of those removed thrown
 the :class:`Oracle` compares what is with what Raft promises. Everything comes from one seed.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from cluster_core.common.config import RaftConfig

@@ -5,8 +5,6 @@ from durable, so a crash loses what it is allowed to lose; with ``slow`` set, no
 durable until the test says :meth:`Replica.persist`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple

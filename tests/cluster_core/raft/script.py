@@ -30,8 +30,6 @@ can, and by default their disks are instant::
 Any command leaves no trace with ``quietly`` at its end. Replica *n* times out after 9 + n ticks.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -1,8 +1,6 @@
 """Tests of leader election (§5.1, §5.2, §5.4.1), PreVote, CheckQuorum and leases (D §9.6, §6.2,
 §4.2.3)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of membership changes and joint consensus (§6, D §4)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import (

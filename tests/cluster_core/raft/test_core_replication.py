@@ -1,7 +1,5 @@
 """Tests of log replication (§5.3, §5.4.2) and parallel disk writes (D §10.2.1)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import RaftConfig

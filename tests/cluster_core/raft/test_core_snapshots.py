@@ -1,7 +1,5 @@
 """Tests of log compaction and snapshots (§7)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import Change, Configuration, NotLeading, Raft, Role, SnapshotNeeded

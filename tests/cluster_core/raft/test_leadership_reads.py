@@ -1,7 +1,5 @@
 """Tests of linearizable reads by ReadIndex (D §6.4)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import NotLeading, ReadState, Role

@@ -1,7 +1,5 @@
 """Tests of proposals, pipelining and flow control on the leader (§5.3, D §10.2.1)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import RaftConfig

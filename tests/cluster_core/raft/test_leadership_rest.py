@@ -1,7 +1,5 @@
 """Tests of quiescence: when a leader stops its heartbeats, and when it resumes them."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import Change, Raft, Role

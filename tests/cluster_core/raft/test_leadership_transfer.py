@@ -1,7 +1,5 @@
 """Tests of leader transfer (D §3.10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import NOBODY, ProposalRefused, Refusal, Role

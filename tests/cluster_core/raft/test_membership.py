@@ -1,7 +1,5 @@
 """Tests of configuration changes and of the configurations in a log (§6, D §4)."""
 
-from __future__ import annotations
-
 from itertools import combinations, pairwise
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests of the Raft outbox: which messages wait for the disk, and what is reported once."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft import NOBODY, Ready, Role

@@ -1,7 +1,5 @@
 """Tests of the leader's progress tracker for all members."""
 
-from __future__ import annotations
-
 from cluster_core.raft import Configuration
 from cluster_core.raft.peers import PROMOTION_LAG_MAX, Peers
 from tests.cluster_core.raft.replicas import CONFIG

@@ -1,7 +1,5 @@
 """Tests of replication progress and flow control for one peer."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests of quorum arithmetic against its definition."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

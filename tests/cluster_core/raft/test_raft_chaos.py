@@ -3,8 +3,6 @@
 A failing seed is printed, and ``RAFT_CHAOS_FIRST=<seed> RAFT_CHAOS_SEEDS=1`` plays it again.
 """
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests of ReadIndex rounds."""
 
-from __future__ import annotations
-
 from cluster_core.raft.read_only import ReadRounds, ReadState
 
 

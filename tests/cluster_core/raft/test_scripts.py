@@ -5,8 +5,6 @@ After an intended change, regenerate them and read the diff::
     RAFT_SCRIPTS_REWRITE=1 pytest tests/cluster_core/raft/test_scripts.py
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

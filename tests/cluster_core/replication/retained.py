@@ -1,7 +1,5 @@
 """The stored pairs by which tests compare replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cluster_core.common.ports import DATA, Engine

@@ -1,7 +1,5 @@
 """Tests of the acknowledgement barrier: responses wait for snapshots that exclude them."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock

@@ -1,7 +1,5 @@
 """Tests of clock skew detection: a wall clock is trusted only while it agrees with the peers'."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Tests of leader confirmation from the replica tables of a quorum."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

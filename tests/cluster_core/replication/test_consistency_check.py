@@ -1,7 +1,5 @@
 """Tests of the consistency check's verdict. Quarantine is tested in ``tests/simulation``."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

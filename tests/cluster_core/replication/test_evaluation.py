@@ -1,7 +1,5 @@
 """Tests of the leader's view: the store with an overlay of in-flight mutations."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

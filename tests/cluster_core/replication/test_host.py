@@ -1,7 +1,5 @@
 """Tests of waiting for a sync. The rest of the Multi-Raft host is tested in the simulator."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tests of stored intents and their index."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.graph.evaluation.parts import LockKind

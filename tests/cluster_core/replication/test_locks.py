@@ -1,7 +1,5 @@
 """Tests of the lock table."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the Raft log store: append, overwrite, compaction, replacement and reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.raft.messages import CONFIGURATION, Entry, HardState

@@ -1,7 +1,5 @@
 """Tests of MVCC garbage collection."""
 
-from __future__ import annotations
-
 from random import Random
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Range digests cover exactly the retained pairs, however far garbage has been collected."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of peer RPC between two servers, over a transport that delivers at once."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Tests of wait lists: waking waiters, and pruning cancelled ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.errors import NoLeader

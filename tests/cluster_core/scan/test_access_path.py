@@ -1,7 +1,5 @@
 """Tests index selection for JSON queries."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState

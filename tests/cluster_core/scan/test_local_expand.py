@@ -1,7 +1,5 @@
 """Tests edge expansion on local replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Tests the lookup of unique keys together with the records of their owners."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.partitions import Partitions

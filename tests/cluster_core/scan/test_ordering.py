@@ -1,7 +1,5 @@
 """Tests the sort keys that give values a total order."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

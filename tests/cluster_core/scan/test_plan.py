@@ -1,7 +1,5 @@
 """Tests query validation and its error messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

@@ -1,7 +1,5 @@
 """Tests the semantics of ``where`` conditions."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests that index ranges cover every matching value, and that exact ones cover no others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

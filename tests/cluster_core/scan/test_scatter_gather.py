@@ -1,7 +1,5 @@
 """Tests error handling and cancellation of concurrent calls."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that malformed tasks from a peer fail to decode."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

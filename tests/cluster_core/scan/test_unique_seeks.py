@@ -1,7 +1,5 @@
 """Differential tests: a seek in a unique index gives the pages and errors of a scan."""
 
-from __future__ import annotations
-
 import random
 from contextlib import asynccontextmanager
 from math import nan

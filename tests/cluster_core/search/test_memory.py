@@ -1,7 +1,5 @@
 """Tests how the search indexes of several databases share one limit."""
 
-from __future__ import annotations
-
 from math import inf
 
 from cluster_core.common.resources.memory import MemoryBudget

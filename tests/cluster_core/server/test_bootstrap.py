@@ -1,7 +1,5 @@
 """Tests of the join request and the other calls that precede a peer stream."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

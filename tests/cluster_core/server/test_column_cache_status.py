@@ -1,7 +1,5 @@
 """Tests that the state of a server's column cache reaches its issues and its metrics."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig, StorageConfig

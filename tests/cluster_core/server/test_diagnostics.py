@@ -1,7 +1,5 @@
 """Tests of the diagnostic rules. Each case changes one fact of the healthy cluster ``WELL``."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from dataclasses import replace

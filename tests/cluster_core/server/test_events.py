@@ -1,7 +1,5 @@
 """Tests of the events that changes of the member list produce."""
 
-from __future__ import annotations
-
 from cluster_core.server.events import member_events
 from cluster_core.topology.membership.bootstrap import Profile
 from cluster_core.topology.membership.handshake import SPOKEN

@@ -1,7 +1,5 @@
 """Tests of the health report and its warnings."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.cluster import KotobaCluster

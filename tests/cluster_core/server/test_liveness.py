@@ -1,7 +1,5 @@
 """Tests of liveness: local failure detection combined with gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

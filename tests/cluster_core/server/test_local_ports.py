@@ -1,7 +1,5 @@
 """Tests of the default ports of a standalone server."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from cluster_core.server.local_ports import SystemClock

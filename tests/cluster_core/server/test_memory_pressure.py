@@ -1,7 +1,5 @@
 """Tests of a server whose memory budget is used up."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from contextlib import asynccontextmanager, nullcontext

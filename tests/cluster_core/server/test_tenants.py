@@ -1,7 +1,5 @@
 """Tests that neither one tenant nor large results stop a server."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Fixtures for the two storage engines, which must both keep the whole contract."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the LRU record cache."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

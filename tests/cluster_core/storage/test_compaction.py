@@ -1,7 +1,5 @@
 """Tests of idle flush and compaction: disk space is reclaimed without further writes."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Damage to any file of a store is either detected or harmless; a torn, unsynced tail opens."""
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -1,7 +1,5 @@
 """Tests of dead spans: scans find what plain scans find, and read few pairs for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the storage engine contract, run against every engine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests of the in-memory engine and its simulated disk."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the RocksDB engine."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """Tests of SST files: written by one store, and ingested by another below its existing data."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of large SST files: spooled by one store, converted by a worker, ingested by another."""
 
-from __future__ import annotations
-
 import errno
 import os
 import time

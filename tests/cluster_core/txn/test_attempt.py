@@ -1,7 +1,5 @@
 """Tests of a transaction attempt: its parts, failures, results and record."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.types import group_of

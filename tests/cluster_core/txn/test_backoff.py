@@ -1,7 +1,5 @@
 """Tests of the retry backoff after conflicts."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests that batches under an Idempotency-Key execute exactly once and store few records."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from hashlib import sha256

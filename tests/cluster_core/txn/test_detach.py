@@ -1,7 +1,5 @@
 """Tests of the chunked deletion of a high-degree vertex, on a single server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

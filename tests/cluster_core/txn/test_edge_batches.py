@@ -1,7 +1,5 @@
 """Tests that the new edges of a batch share a transaction but keep individual outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from itertools import pairwise

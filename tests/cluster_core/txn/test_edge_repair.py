@@ -1,7 +1,5 @@
 """Tests of the repair of half edges after quorum-loss recovery."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

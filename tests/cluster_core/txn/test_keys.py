@@ -1,7 +1,5 @@
 """Tests of the scope of an Idempotency-Key for single operations and transactions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace

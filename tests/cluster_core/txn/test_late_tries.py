@@ -1,7 +1,5 @@
 """Tests of retries after a lost connection, where the first attempt may arrive late."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Tests that transaction recovery treats groups independently and bounds its concurrency."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 

@@ -1,7 +1,5 @@
 """Tests of the sizes of segments."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

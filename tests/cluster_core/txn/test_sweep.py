@@ -1,7 +1,5 @@
 """Tests of the expiry of idempotency and transaction records, on a single server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

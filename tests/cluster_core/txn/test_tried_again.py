@@ -1,7 +1,5 @@
 """Tests that a retry discards the error of the previous attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

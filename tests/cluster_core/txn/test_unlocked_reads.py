@@ -1,7 +1,5 @@
 """Tests of the split of a statement's read sets into locked and unlocked ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.partitions import Partitions

@@ -3,8 +3,6 @@
 It runs the cases of the record on the working tree, and lists where that differs from 0.8.0.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """The cases of a seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import groupby

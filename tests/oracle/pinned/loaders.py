@@ -3,8 +3,6 @@
 A row may refer to an existing node, or to an earlier or a later row, and keys may repeat.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 Two clauses then write one label or property, so the result shows whether the items are ordered.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Corpus: migrations with each procedure that writes, which go on to read what it has changed."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

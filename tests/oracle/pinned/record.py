@@ -4,8 +4,6 @@ The file is JSON Lines under xz. A line has a case, its distinct results, and fo
 index of the result of each run.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The result of a case: its stored graph, rows and counters, as short comparable texts."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import NamedTuple

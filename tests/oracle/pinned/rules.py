@@ -13,8 +13,6 @@ The rules apply to what is stored, then also to what is returned, and then also 
 equal count after different data is an accident, and no agreement.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A result may depend on CIDs, so each server runs a case several times, and more 
 change the verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager

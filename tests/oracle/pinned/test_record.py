@@ -3,8 +3,6 @@
 If a result differs, ``python -m tests.oracle.pinned --only <topic>`` shows those of all servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """``python -m tests.oracle.regressions``: compare with earlier releases and with Neo4j."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import re

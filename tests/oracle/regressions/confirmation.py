@@ -5,8 +5,6 @@ subject has deviated ``DEVIATIONS_MIN`` times, and the previous release never in
 the two behave alike, that happens to about one suspect in ``2 ** DEVIATIONS_MIN`` at worst.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple

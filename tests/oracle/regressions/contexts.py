@@ -4,8 +4,6 @@ Either the whole statement moves there, or only its writes, which then get their
 variables or as parameters.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

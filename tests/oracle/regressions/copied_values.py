@@ -6,8 +6,6 @@ to other nodes than the calls do: for an update of a row's own node, ``neo4j-dif
 another rule.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Final

@@ -5,8 +5,6 @@
 2. No more of its operations fail, so a timeout or a refusal is no way to be cheap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

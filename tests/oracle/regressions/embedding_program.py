@@ -3,8 +3,6 @@
 It runs with the last release too, so it imports only public names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Compares exports of one random graph with a release's, at each stage of a rolling upgrade."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

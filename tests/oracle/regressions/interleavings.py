@@ -4,8 +4,6 @@ Each client runs one transaction, one auto-commit statement or one JSON batch. T
 few users, among enough others to make a scan large.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import count

@@ -6,8 +6,6 @@ The working tree may add fields to a document, but not lose or change one. Value
 between two runs, such as times and ports, are compared by their form.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

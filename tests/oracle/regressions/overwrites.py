@@ -5,8 +5,6 @@ Unlike those of ``batches.py``, the rows may have no order, and Neo4j's result m
 its plan. The corpus therefore serves only to find changes between releases.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

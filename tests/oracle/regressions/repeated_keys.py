@@ -1,7 +1,5 @@
 """Corpus: a loader whose batch repeats keys, and that goes on to read what it has merged."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Final

@@ -5,8 +5,6 @@ vocabulary of 0.7.0, and run on that release too. Each user must then have the s
 the same data, and be refused the same requests.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any, Final

@@ -4,8 +4,6 @@ It prefers a wait to a failure, and a failure to wrong data. Otherwise it behave
 Each entry must match nothing but its conflict, and the report counts what it has matched.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final, NamedTuple

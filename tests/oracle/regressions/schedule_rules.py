@@ -13,8 +13,6 @@ Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must
 release does: on this schedule, or with one client after the other, which corrects a wrong result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import permutations

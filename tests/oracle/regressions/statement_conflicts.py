@@ -4,8 +4,6 @@ Each entry must match nothing but its conflict, and the report counts what it ha
 examples, MARK stands for ``SET a.last = false SET b.last = true``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ Each earlier release is "the previous release" in turn. ``statement_conflicts.py
 exceptions.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

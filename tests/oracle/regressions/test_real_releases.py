@@ -1,7 +1,5 @@
 """Runs schedules on real servers, and finds known regressions between two releases."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests what counts as a regression, and its confirmation, without a server."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from itertools import cycle, islice

@@ -1,7 +1,5 @@
 """Tests that each listed conflict of statements excuses nothing else, without a server."""
 
-from __future__ import annotations
-
 from itertools import cycle
 
 import pytest

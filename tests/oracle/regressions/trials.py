@@ -4,8 +4,6 @@ The subject's runs are shared by its pairings. An earlier release runs a case or
 the subject differs from Neo4j, so a further release costs little.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """Corpus: statements and JSON batches of a size at which their CPU time can be compared."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from itertools import cycle, product

@@ -1,7 +1,5 @@
 """Backup checker: each backup must hold exactly the graph that was committed at its timestamp."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cluster_core.common.ports import Target

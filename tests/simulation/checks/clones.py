@@ -1,7 +1,5 @@
 """Invariant: a clone is exactly one snapshot of its source, and pins history only while it runs."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.cluster import KotobaCluster

@@ -4,8 +4,6 @@ A backup has every database that was online, with exactly its graph. After a res
 serves exactly the expected databases, and those that were not restored are unchanged.
 """
 
-from __future__ import annotations
-
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Target
 from cluster_core.common.types import Digest, Timestamp

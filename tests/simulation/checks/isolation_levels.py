@@ -10,8 +10,6 @@ version of its own snapshot, beneath the transaction's earlier writes. At either
 - No two elements have the same merged name, and no new relationship has a deleted end.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Sequence

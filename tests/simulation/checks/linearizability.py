@@ -11,8 +11,6 @@ An operation of unknown outcome has no return: it may take effect at any time af
 never. The search succeeds when every operation *with* a return is linearized.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Sequential models for the linearizability checker: a versioned register and a graph entity."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Literal
 

@@ -3,8 +3,6 @@
 A read as of a write's timestamp must see that write, or be refused as below the GC threshold.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any, Final
 

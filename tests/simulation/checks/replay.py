@@ -5,8 +5,6 @@ needed. Each statement is replayed in that order in plain Python and must give t
 This detects phantoms and write skew as well as lost updates. The order must also respect real time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -16,8 +16,6 @@ called. ``in_real_time`` selects the pairs for which that order is guaranteed.
 A transaction of unknown outcome counts as committed, in full, if any of its versions was read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter

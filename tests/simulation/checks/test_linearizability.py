@@ -1,7 +1,5 @@
 """Tests of the linearizability checker: valid histories, violations, and property tests."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

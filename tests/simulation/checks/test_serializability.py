@@ -1,7 +1,5 @@
 """Tests of the serializability checker: valid histories and known anomalies."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Invariant monitor: checks the invariants during a run, and further ones at quiescence."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.common.hlc import COUNTER_BITS

@@ -1,7 +1,5 @@
 """Backup workload: takes scheduled and manual backups during fault injection."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

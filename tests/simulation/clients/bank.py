@@ -13,8 +13,6 @@ The workload checks that:
 - the history is serializable. Each version records the transaction that wrote it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import dataclass, field

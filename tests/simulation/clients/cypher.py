@@ -9,8 +9,6 @@ response. A write without a key creates a *receipt* node, which shows whether, h
 it committed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress

@@ -6,8 +6,6 @@ properties may change. A delete with ``detach`` must remove the hub and all its 
 timestamp: every kind of query, at any timestamp, sees all of them or none.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ it was acknowledged, not at all if it definitely failed, and never twice. Merged
 distinct keys, so merges conflict, even within one batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

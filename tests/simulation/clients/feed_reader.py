@@ -5,8 +5,6 @@ see every committed change exactly once and in order, except in intervals that i
 fell behind the GC threshold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

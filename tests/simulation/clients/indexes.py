@@ -5,8 +5,6 @@ building, ready, being dropped, or in another state than the server believes. Th
 label, so it uses no index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -15,8 +15,6 @@ Label      Use
 =========  ==========================================================================
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator
 from contextlib import suppress

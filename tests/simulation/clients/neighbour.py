@@ -1,7 +1,5 @@
 """A client of ``neo4j`` for runs whose workloads use another database."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

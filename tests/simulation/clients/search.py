@@ -4,8 +4,6 @@ One statement searches an index and scans the same snapshot, sometimes in the pa
 after its own write. An entity's vector and text follow from its number ``x``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

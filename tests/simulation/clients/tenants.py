@@ -4,8 +4,6 @@ Each *generation* of the name tags its rows. A strong read must return every ack
 current generation, whole, and no row of another. Requests go to random servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

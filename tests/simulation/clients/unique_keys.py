@@ -4,8 +4,6 @@ Clients merge, create, rename, swap and delete vertices by name. Each operation 
 owner of a name, so each name's history is checked for linearizability against :class:`OwnerModel`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress

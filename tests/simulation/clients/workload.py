@@ -11,8 +11,6 @@ outcomes:
 - *Unknown*: some attempt ended without a response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

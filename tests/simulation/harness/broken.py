@@ -1,7 +1,5 @@
 """Support for tests that inject a bug on purpose and expect the simulation to detect it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

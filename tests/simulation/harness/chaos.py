@@ -1,7 +1,5 @@
 """Random fault injection: crashes, pauses, and network, disk and clock faults, chosen by seed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Collection, Coroutine

@@ -1,7 +1,5 @@
 """Simulated wall clocks with offset, drift and jumps."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

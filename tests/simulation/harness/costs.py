@@ -13,8 +13,6 @@ Unlike timings, the counts do not depend on the machine. To print them::
     python -m tests.simulation.harness.costs --only "update by key" --frames --calls
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import cProfile

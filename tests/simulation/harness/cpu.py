@@ -8,8 +8,6 @@ With :func:`dedicated_cores`, each process has a core to itself. That shows how 
 for each other, which no measure of CPU time does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import deque

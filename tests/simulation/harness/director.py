@@ -1,7 +1,5 @@
 """Event-loop hook for scripted schedules: runs an action at an exact point of a simulation."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Scales the column cache down to the simulator's graphs, which it would otherwise leave alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -1,7 +1,5 @@
 """Scales the timing of search indexes down to a simulated run, and gives them a disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Scales dead spans down to a simulated run, in which few keys are deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

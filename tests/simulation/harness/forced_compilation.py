@@ -1,7 +1,5 @@
 """Compiles every read that can be compiled, from its first run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

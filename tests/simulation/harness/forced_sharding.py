@@ -1,7 +1,5 @@
 """Shards the caches and search indexes of graphs that would fit, and measures the traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple

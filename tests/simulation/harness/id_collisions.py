@@ -1,7 +1,5 @@
 """Forced entity id collisions, which would otherwise take about 2^32 entities to occur."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The simulator's statements change one to three entities, so none of them would be segmented.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

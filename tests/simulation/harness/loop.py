@@ -7,8 +7,6 @@ A :class:`Process` owns the tasks and timers that start in its context, so a cra
 those. Ownership is a context variable, which asyncio propagates to every task, timer and callback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -16,8 +16,6 @@ in the same direction. :class:`NetworkFaults`, network partitions and crashes ad
   one direction are acknowledged in the other. They cannot reconnect until the cut heals.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

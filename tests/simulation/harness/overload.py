@@ -6,8 +6,6 @@ One cluster runs a workload twice, first with instant callbacks and then on shar
     python -m tests.simulation.harness.overload --servers 24
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from collections import Counter

@@ -3,8 +3,6 @@
 They share virtual time. Each has its own network, and a :class:`Line` in each direction joins them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Scenario wrapper that sends single-vertex reads to the point-read fast path, as gateways do."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tests of the simulated event loop: virtual time, and freezing and killing processes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Tests of the simulated network: its delivery guarantees and its faults."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Gives slices of work a seeded duration, so that the scheduler rests in virtual time too."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

@@ -6,8 +6,6 @@ at a time, and the next only after re-replication has finished, because a partit
 majority of its disks loses writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial

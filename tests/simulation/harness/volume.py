@@ -8,8 +8,6 @@
 Detection in real files is tested in ``tests/cluster_core/storage/test_damage.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import NamedTuple

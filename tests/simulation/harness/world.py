@@ -4,8 +4,6 @@ The servers run the production code with simulated ports. Their disks, clocks, n
 randomness belong to the :class:`World`, and all derive from one seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import hashlib

@@ -5,8 +5,6 @@ simulated in one process under virtual time. There the meaningful figure is the 
 between servers, because CPU time includes the simulator's overhead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

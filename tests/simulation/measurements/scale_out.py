@@ -8,8 +8,6 @@ Stores are in memory, and Bolt, sockets, TLS and native code are left out. The f
 throughput grows with the servers, and not what a real server achieves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from itertools import cycle

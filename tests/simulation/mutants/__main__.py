@@ -3,8 +3,6 @@
 Tests the named mutants, or all of them, in parallel. ``--list`` prints their rules instead.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Catalogue of the simulator's mutants."""
 
-from __future__ import annotations
-
 import gc
 import time
 from typing import Final

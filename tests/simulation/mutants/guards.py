@@ -6,11 +6,10 @@ raises, a server survives the exception, and the run fails for a reason that pro
 the source, where no server can swallow them.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import logging
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from inspect import Parameter, Signature
@@ -135,8 +134,8 @@ def _mismatch(original: Callable[..., Any], replacement: Callable[..., Any]) -> 
     """Return why ``replacement`` cannot stand in for ``original``, or None if it can."""
     if inspect.iscoroutinefunction(original) and not inspect.iscoroutinefunction(replacement):
         return "must be async"
-    signature = inspect.signature(replacement)
-    for args, kwargs in _calls(inspect.signature(original)):
+    signature = inspect.signature(replacement, annotation_format=Format.STRING)
+    for args, kwargs in _calls(inspect.signature(original, annotation_format=Format.STRING)):
         try:
             signature.bind(*args, **dict.fromkeys(kwargs))
         except TypeError as error:

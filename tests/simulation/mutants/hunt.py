@@ -6,8 +6,6 @@ the checker that the mutant names fails, the mutant itself does not crash (``gua
 same run passes without it.
 """
 
-from __future__ import annotations
-
 import gc
 import re
 import traceback

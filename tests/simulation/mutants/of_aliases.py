@@ -1,7 +1,5 @@
 """Mutants of database aliases."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.catalog.access import credential_table

@@ -1,7 +1,5 @@
 """Mutants of backups and of the pins that protect their history from garbage collection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Mutants of the record cache (``storage/cache.py``)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.ports import Batch

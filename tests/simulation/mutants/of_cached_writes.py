@@ -1,7 +1,5 @@
 """Mutants of writing statements that read the column cache: read sets and their own writes."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

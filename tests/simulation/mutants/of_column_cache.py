@@ -1,7 +1,5 @@
 """Mutants of the column cache: completeness, visibility, invalidation, read sets and files."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 from typing import Any

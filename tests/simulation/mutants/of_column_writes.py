@@ -1,7 +1,5 @@
 """Mutants of batches that look up keys and pairs by columns: their read set and their waits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutants of the read set of a compiled read."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of existence, type and key constraints, and of unique relationships."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Mutants of the rules for repairing a damaged store."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.catalog.servers.identity import Identity

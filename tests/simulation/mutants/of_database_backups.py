@@ -1,7 +1,5 @@
 """Mutants of the backup and restore of several databases."""
 
-from __future__ import annotations
-
 from copy import copy
 from functools import partial
 from typing import Any, Final

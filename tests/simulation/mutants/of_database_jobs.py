@@ -1,7 +1,5 @@
 """Mutants of standby replication, recovery and repair in clusters with several databases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

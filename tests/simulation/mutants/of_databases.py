@@ -1,7 +1,5 @@
 """Mutants of the life cycle of databases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Mutants of the map of dead spans (``storage/dead_spans.py``)."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.ports import Batch

@@ -1,7 +1,5 @@
 """Mutants that lose a denial, and so open data."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

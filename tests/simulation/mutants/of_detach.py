@@ -1,7 +1,5 @@
 """Mutants of chunked detach-delete."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Mutants of disaster recovery after quorum loss."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutants of the replica consistency check."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

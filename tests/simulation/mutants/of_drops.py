@@ -1,7 +1,5 @@
 """Mutants of dropping constraints: unfinished builds, stale catalogs and successors."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

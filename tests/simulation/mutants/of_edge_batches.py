@@ -1,7 +1,5 @@
 """Mutants of edge batching, in which the edges of a batch share one transaction (a bundle)."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Mutants that delete what has not expired."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutants of the change feed."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

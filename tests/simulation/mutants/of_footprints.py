@@ -1,7 +1,5 @@
 """Mutants of the rules by which reads and validations skip intents."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of the GC journal."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.ports import RAFT, Batch

@@ -1,7 +1,5 @@
 """Mutants of bulk key claims, and of indexes that are ready without a backfill."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import AsyncMock
 

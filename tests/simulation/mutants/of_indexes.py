@@ -1,7 +1,5 @@
 """Mutants of index maintenance and backfill."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

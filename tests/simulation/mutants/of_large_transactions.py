@@ -1,7 +1,5 @@
 """Mutants of segmented transactions: prepare, validation, resolution and recovery."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of membership changes: joining, draining and removing servers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Mutants of cluster bootstrap, store identity, fast failover and failure detection."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Sequence
 from typing import Any

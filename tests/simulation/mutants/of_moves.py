@@ -1,7 +1,5 @@
 """Mutants of replica moves."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

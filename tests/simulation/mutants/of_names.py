@@ -1,7 +1,5 @@
 """Mutants of id collision handling. Keys identify an entity by a prefix of its digest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of the overlay, through which a transaction reads the column cache after a write."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of commits whose reads are checked by a validation round, without locks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

@@ -3,8 +3,6 @@
 ``tests/cluster_core/raft/test_raft_chaos.py`` has more mutants of the Raft core.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Any

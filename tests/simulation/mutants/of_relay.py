@@ -1,7 +1,5 @@
 """Mutants of relaying, and of the refusals of a server that is cut off."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

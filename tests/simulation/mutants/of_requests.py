@@ -1,7 +1,5 @@
 """Mutants of request handling: idempotency keys, creation nonces and edge lookup by CID."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from inspect import signature
 from itertools import count

@@ -1,7 +1,5 @@
 """Mutants of restore and bulk load."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of search indexes: completeness, visibility, own writes, read sets and saved copies."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of fragments and gathers: each partition counts once, at the statement's snapshot."""
 
-from __future__ import annotations
-
 import dataclasses
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Mutants of the rules for which readers may share a snapshot round."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

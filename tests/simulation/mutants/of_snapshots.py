@@ -1,7 +1,5 @@
 """Mutants of Raft snapshot transfer."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

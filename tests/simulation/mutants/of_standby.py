@@ -1,7 +1,5 @@
 """Mutants of standby replication, promotion and switchover."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of Cypher write statements: read-set validation, replay and idempotency."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

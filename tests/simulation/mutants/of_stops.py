@@ -1,7 +1,5 @@
 """Mutants of the quorum guard."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.server import quorum_guard

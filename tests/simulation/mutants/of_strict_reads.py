@@ -1,7 +1,5 @@
 """Mutants of strictly serializable reads, detected by a schedule or by a history check."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

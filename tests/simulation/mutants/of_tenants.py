@@ -1,7 +1,5 @@
 """Mutants that let one database reach the groups of another."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of hybrid logical clocks, closed timestamps and MVCC garbage collection."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of distributed transactions: locking, two-phase commit and recovery."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable
 from contextvars import ContextVar

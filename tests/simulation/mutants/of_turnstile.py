@@ -1,7 +1,5 @@
 """Mutants of the turnstile, which spreads a crowd of readers over turns of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of unique constraints and merges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Mutants of the cluster version (``catalog/servers/cluster_version.py``)."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Mutants of write sets: the leader's checks, and the rule by which it skips them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

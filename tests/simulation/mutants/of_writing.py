@@ -1,7 +1,5 @@
 """Mutants of the write path: evaluation, proposals and idempotency records."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator
 from typing import Any

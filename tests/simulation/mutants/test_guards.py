@@ -1,7 +1,5 @@
 """Tests of the guards: a mutant that has drifted or crashes is reported as faulty."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests of what counts as the detection of a mutant."""
 
-from __future__ import annotations
-
 import gc
 from dataclasses import replace
 from functools import partial

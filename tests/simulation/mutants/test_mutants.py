@@ -1,7 +1,5 @@
 """Mutation tests of the simulator: each mutant is detected within a bounded number of seeds."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.broken import BROKEN_RUNS

@@ -1,7 +1,5 @@
 """Schedules that switch the alias ``app``. Their mutants are in ``of_aliases.py``."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any

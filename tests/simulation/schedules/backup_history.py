@@ -1,7 +1,5 @@
 """Synthetic history of another cluster: its rows, its backups and its graph at any time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """Fault schedules for backups: failures of servers, MVCC history and the backup target."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

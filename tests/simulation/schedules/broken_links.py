@@ -3,8 +3,6 @@
 Each schedule runs one seed, and must fail with its mutants and pass without them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from functools import partial

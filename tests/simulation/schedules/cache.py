@@ -1,7 +1,5 @@
 """Schedules for record cache invalidation: a vertex and its edges change after being cached."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ Another write commits between a statement's reads and its commit. The statement 
 that write changed what it read, and must not if it concerns other labels and types.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Fault schedules for clones. Their mutants are in ``of_clones.py``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

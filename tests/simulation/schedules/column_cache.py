@@ -3,8 +3,6 @@
 A read counts only if the cache has served it. :func:`play_cached` runs a schedule.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine, Iterator

@@ -3,8 +3,6 @@
 :func:`play_with_files` runs a schedule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from string import ascii_uppercase

@@ -1,7 +1,5 @@
 """Schedules for the compatibility level."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

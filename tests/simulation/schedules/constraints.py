@@ -3,8 +3,6 @@
 Each schedule attempts violations, and ignores their refusal. The invariants find any that succeed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

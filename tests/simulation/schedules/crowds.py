@@ -1,7 +1,5 @@
 """Schedules for crowds of readers, which one snapshot round wakes together."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 from statistics import fmean

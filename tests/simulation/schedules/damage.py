@@ -1,7 +1,5 @@
 """Fault schedules for store damage: a disk loses or alters data that was synced."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.common.ports import DATA

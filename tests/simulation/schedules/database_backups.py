@@ -1,7 +1,5 @@
 """Fault schedules for the backup and restore of several databases."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

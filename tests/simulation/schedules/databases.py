@@ -1,7 +1,5 @@
 """Fault schedules for the life cycle of databases. Their mutants are in ``of_databases.py``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

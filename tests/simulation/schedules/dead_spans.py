@@ -1,7 +1,5 @@
 """Schedules for dead spans: keys are written, read and validated where scans have learned spans."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from random import Random

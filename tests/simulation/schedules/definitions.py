@@ -1,7 +1,5 @@
 """Schedules in which indexes, constraints and credentials change between and during backups."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ The user ``ada`` may read and write all databases as an ``editor``. Her role ``i
 on ``shop``. The invariant: every server that offers a copy of ``shop`` applies that denial to her.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

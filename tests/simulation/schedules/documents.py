@@ -1,7 +1,5 @@
 """A graph of documents with search indexes, for tests of sharded search."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Each schedule runs one seed and raises AssertionError if a guarantee is violated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Fault schedules for edge batches: the failure of some edges does not affect the others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Schedules in which expiry meets renewals, faults, restores, standbys and older servers."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from contextlib import suppress

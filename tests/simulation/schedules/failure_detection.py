@@ -5,8 +5,6 @@ dead. It must fail with its mutant (``mutants/``) and pass without it. Nothing i
 before a tunnel has opened.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

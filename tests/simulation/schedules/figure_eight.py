@@ -4,8 +4,6 @@ Random faults rarely produce it, because a new leader's own entry travels in the
 old entries. Here each message carries one entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

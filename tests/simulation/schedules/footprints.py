@@ -4,8 +4,6 @@ A write is committed, but its intents stay unresolved. Every read that begins th
 what it returns after their resolution. Reads outside their footprint must not wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Schedules in which garbage reaches a replica in each way: the log, a snapshot, a load."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

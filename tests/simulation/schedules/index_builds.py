@@ -4,8 +4,6 @@ Each schedule runs one seed and raises AssertionError if a guarantee is violated
 compare every index with a full scan in the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from unittest.mock import AsyncMock

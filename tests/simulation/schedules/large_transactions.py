@@ -1,7 +1,5 @@
 """Schedules for segmented transactions, with limits so low that a few changes are large."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ With a reduced id space (``harness/id_collisions.py``), ordinary runs hit collis
 These schedules cover what such runs rarely do, such as referring to a CID that never existed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

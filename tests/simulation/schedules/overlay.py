@@ -4,8 +4,6 @@ They check two invariants: a transaction reads its own writes, and no other does
 transactions that each read what the other has changed, only one commits (no write skew).
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster

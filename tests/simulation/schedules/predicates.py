@@ -5,8 +5,6 @@ conflicting write sets ``n`` to 1 in another partition. Some transactions also r
 its edges by key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Schedules for quorum-loss recovery and store repair in a cluster with several databases."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

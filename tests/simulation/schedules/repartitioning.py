@@ -4,8 +4,6 @@ The invariant: once a request under an Idempotency-Key has taken effect, no retr
 whichever cluster is the primary. A retry gets the first response, or an error that says why not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial

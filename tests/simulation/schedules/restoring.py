@@ -4,8 +4,6 @@ They cover crashes at each step, concurrent clients, delayed requests and faulty
 schedule runs one seed and raises AssertionError if a guarantee is violated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A schedule for MVCC garbage collection. It needs a short history retention."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality

@@ -3,8 +3,6 @@
 Documents have a vector of one number. :func:`play_searched` runs a schedule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Three servers have two replicas of each partition. :func:`play_sharded` runs a schedule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Each schedule runs one seed with two partitions, and must fail with its mutants and pass without.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace

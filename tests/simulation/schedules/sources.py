@@ -4,8 +4,6 @@ The primary restarts while its standby is alive, dead or promoted. One schedule 
 under all random faults.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Schedules for STAGING records, which servers before cluster version 9 write and leave behind."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Any
 

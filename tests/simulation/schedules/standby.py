@@ -5,8 +5,6 @@ and the standby is promoted at the worst moment. Each schedule runs one seed and
 AssertionError if a guarantee is violated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress

@@ -3,8 +3,6 @@
 The databases have other ids and partition numbers in the two clusters.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Collection

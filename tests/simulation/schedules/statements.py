@@ -4,8 +4,6 @@ Each schedule pairs kinds of reads with a write that they would have seen. A tra
 not see the write may commit only before it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Scenarios identify vertices by CID and change their property ``n``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

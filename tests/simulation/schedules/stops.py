@@ -1,7 +1,5 @@
 """Schedules in which servers are told to stop while a majority needs them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

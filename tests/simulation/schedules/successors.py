@@ -4,8 +4,6 @@ A cluster is backed up and loses all its disks. A second cluster is restored fro
 client of the first retries its requests there.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Schedules in which one database must neither reach nor disturb another."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Any

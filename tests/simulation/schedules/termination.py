@@ -4,8 +4,6 @@ The invariant: the graph holds exactly what the statement's client was told, and
 was reported as terminated has not committed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, Final

@@ -4,8 +4,6 @@ Each schedule runs one seed and raises AssertionError if a guarantee is violated
 its mutant (``mutants/``) and pass without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Schedules for rolling upgrades to a simulated release that supports one more cluster version."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Schedules for users: revocation under faults, and concurrent removal of administrators."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Schedules for write sets: each makes one assumption of a batch false before its commit."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

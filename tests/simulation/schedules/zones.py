@@ -1,7 +1,5 @@
 """Fault schedules for zone failure: one of three distant regions fails and recovers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

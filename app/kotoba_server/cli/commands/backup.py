@@ -1,7 +1,5 @@
 """Backup jobs: ``kotoba backup``, and ``kotoba backups`` without a target."""
 
-from __future__ import annotations
-
 import re
 import sys
 import time

@@ -1,7 +1,5 @@
 """Backup repository commands, which need no cluster: ``backups TARGET`` and ``verify``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -5,8 +5,6 @@ constraints, and compare counts. A later run continues with the same snapshot fo
 target may have rows of it, so it writes no row twice, whatever has happened to the source.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """Export command, ``kotoba export``. Its files appear atomically and are private to the user."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -4,8 +4,6 @@ Exit codes: 0 all rows imported; 1 failed; 2 usage error; 3 finished, but some r
 interrupted. After 1 and 130, the same command resumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import time

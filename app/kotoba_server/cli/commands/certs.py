@@ -4,8 +4,6 @@ It suits a lab or a small company. To use your own certificate authority, see
 :mod:`kotoba_server.tls` for the name that a server certificate must contain.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Basic client commands (``status``, ``query``, ``op``, ``events``) and console output."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Database commands, ``kotoba databases``: list, create, clone and drop."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rich.table import Table

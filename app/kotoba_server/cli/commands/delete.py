@@ -1,7 +1,5 @@
 """Bulk deletion, ``kotoba delete``: deletes in steps, at any server that responds."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """Development cluster, ``kotoba-cluster dev``: runs local servers until Ctrl-C."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

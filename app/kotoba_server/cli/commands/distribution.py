@@ -1,7 +1,5 @@
 """Replica distribution view, ``kotoba distribution``."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from rich.console import Console, RenderableType

@@ -1,7 +1,5 @@
 """Index commands, ``kotoba indexes``: list, add and drop property indexes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any, Final

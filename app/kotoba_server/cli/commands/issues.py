@@ -1,7 +1,5 @@
 """Diagnostics view, ``kotoba issues``: the cluster's problems and their remedies."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from rich.console import Console, RenderableType

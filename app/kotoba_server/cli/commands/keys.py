@@ -1,7 +1,5 @@
 """API key commands, ``kotoba keys``: create, list and revoke."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Sequence

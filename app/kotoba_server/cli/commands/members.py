@@ -1,7 +1,5 @@
 """Membership commands, ``kotoba members``: list, remove and configure servers."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 from urllib.parse import quote, urlsplit

@@ -1,7 +1,5 @@
 """``kotoba export`` as a Cypher script, or as files for ``neo4j-admin database import``."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

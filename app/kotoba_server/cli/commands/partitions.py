@@ -1,7 +1,5 @@
 """Partition commands, ``kotoba partitions``: placement, leader transfer and CID look-up."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Rebalancing command, ``kotoba rebalance``: shows, pauses and resumes replica moves."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

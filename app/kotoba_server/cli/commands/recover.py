@@ -4,8 +4,6 @@
 consequences and asks for confirmation before anything changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

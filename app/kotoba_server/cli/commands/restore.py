@@ -4,8 +4,6 @@ Exit codes: 0 success; 1 failure, and the message says what to do; 2 usage error
 while the restore continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Store salvage for ``kotoba-cluster recover``: copies what is readable from a damaged store."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing

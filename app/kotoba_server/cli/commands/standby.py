@@ -4,8 +4,6 @@ Exit codes: 0 success; 1 failed or not finished, and the message names the obsta
 130 interrupted, while the cluster continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

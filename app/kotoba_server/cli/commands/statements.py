@@ -1,7 +1,5 @@
 """``kotoba statements``: shows and resets the statement statistics."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from textwrap import shorten

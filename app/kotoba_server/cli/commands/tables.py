@@ -1,7 +1,5 @@
 """Text output of the client: renders API responses as tables and lines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Test server, ``kotoba-cluster test``: one server in this process, with a temporary folder."""
 
-from __future__ import annotations
-
 import os
 from tempfile import TemporaryDirectory
 from typing import Final

@@ -1,7 +1,5 @@
 """``kotoba transactions``: lists and terminates running Cypher transactions."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 from urllib.parse import quote

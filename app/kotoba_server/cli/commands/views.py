@@ -4,8 +4,6 @@ Views fit 80 columns, never rely on colour alone, and stay the same while nothin
 receives the text again after each change; JSON output is one document per line.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 import time

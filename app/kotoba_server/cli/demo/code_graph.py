@@ -16,8 +16,6 @@ a function assigns is left alone. What cannot be resolved is no edge. The same f
 graph in the same order.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import contextlib

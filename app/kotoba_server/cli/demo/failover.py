@@ -1,7 +1,5 @@
 """Failover measurement: writes while a server is killed, and checks for lost writes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

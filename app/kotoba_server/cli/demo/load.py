@@ -1,7 +1,5 @@
 """Loader of the demo graph: concurrent batches through the public API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Example queries of the demo, and their results as text."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict

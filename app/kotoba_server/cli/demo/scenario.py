@@ -1,7 +1,5 @@
 """Demo scenario: bootstrap a cluster, load and query a graph, kill a server, and clean up."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 import signal

@@ -4,8 +4,6 @@ No file system renames several files at once. So all old files of a group are mo
 first new one takes its name: after a crash some may be missing, but old and new are never mixed.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

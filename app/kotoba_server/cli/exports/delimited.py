@@ -1,7 +1,5 @@
 """CSV and TSV lines (RFC 4180)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

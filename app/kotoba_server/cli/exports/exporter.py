@@ -11,8 +11,6 @@ predecessor (``prev``), and an edge to its end nodes. ``collected`` counts the p
 MVCC garbage collection has removed: links to them lead out of the archive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field

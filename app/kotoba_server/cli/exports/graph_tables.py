@@ -3,8 +3,6 @@
 A property whose values differ in type, or would not be read back as they are, gets a JSON column.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import chain

@@ -4,8 +4,6 @@ A property has one key for each of its types. A type that GraphML lacks is decla
 and named in the attribute ``kotoba.type``, which other readers ignore.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any, BinaryIO, Final

@@ -1,7 +1,5 @@
 """The options of ``kotoba export``, in the order of its help."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

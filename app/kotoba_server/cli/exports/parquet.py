@@ -1,7 +1,5 @@
 """Parquet writer that combines small record batches into row groups of bounded size."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterable, Iterator
 from typing import Any, BinaryIO, Final

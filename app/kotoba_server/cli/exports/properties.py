@@ -1,7 +1,5 @@
 """Property values as the importer reads them: their types in headers, and their text."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import orjson

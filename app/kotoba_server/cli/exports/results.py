@@ -1,7 +1,5 @@
 """Writers of Cypher results: CSV, TSV, Parquet and NDJSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import closing
 from math import isfinite

@@ -5,8 +5,6 @@ but need the role ``admin``, and give only the fields that a table has. A query 
 timestamp, so both sources see the same writes and need the same read privilege.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

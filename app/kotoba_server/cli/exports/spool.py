@@ -4,8 +4,6 @@ It is a queue of segment files. Each is deleted once it has been read, so the ou
 space that the spool frees.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections import deque
 from collections.abc import Iterator, Sized

@@ -1,7 +1,5 @@
 """Table batches: the input of the table writers, from stored records or from query results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 from typing import Any

@@ -1,7 +1,5 @@
 """Output targets: the format that a file name selects, and optional gzip compression."""
 
-from __future__ import annotations
-
 import gzip
 import sys
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Formatting of Cypher results: literals, tables, query plans and error positions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Parameters of the Cypher shell, as ``--param`` and ``:param`` set them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Passwords in the Cypher shell: changing one at a hidden prompt, and keeping them out of sight."""
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Final

@@ -1,7 +1,5 @@
 """Interactive Cypher prompt with multi-line input, history and completion from the graph."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator

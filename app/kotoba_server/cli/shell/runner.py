@@ -1,7 +1,5 @@
 """Runner of the Cypher shell: runs statements and commands, and prints or saves results."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping

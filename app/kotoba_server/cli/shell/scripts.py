@@ -3,8 +3,6 @@
 A shell command starts with a colon, and also ends with its line unless a bracket is open.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Entry point of ``kotoba cypher``: connects, then runs a script or the interactive prompt."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ After a failure every statement is refused until the block is closed. Otherwise 
 block would run outside of its transaction, and commit.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Audit policy: decides which requests are written to the audit log."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

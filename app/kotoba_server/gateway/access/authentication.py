@@ -6,8 +6,6 @@ password or a new token has to wait. The caller keeps the result, and later chec
 A 401 never offers Basic to a browser, so it neither prompts for a password nor remembers one.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from secrets import token_urlsafe
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """The caller: everything that access control keeps about an HTTP request or a Bolt connection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """Credentials: an API key, a token or a password, as a client has presented it."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterable
 from functools import lru_cache

@@ -4,8 +4,6 @@ One task does all fetching, so no flood of tokens can load the provider. A token
 wakes that task and waits for it: refusing the token at once would fail logins at each key rotation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

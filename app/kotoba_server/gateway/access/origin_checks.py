@@ -6,8 +6,6 @@ headers must be known names of this server, and a WebSocket is refused before it
 request without these headers does not come from a browser.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Callable, Collection, Iterable

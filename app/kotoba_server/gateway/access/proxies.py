@@ -1,7 +1,5 @@
 """Reverse proxy support: the path prefix, and the client's address and scheme (X-Forwarded-*)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network

@@ -1,7 +1,5 @@
 """Rate limits and concurrency limits for each API key and user. Each server enforces its own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from math import ceil

@@ -4,8 +4,6 @@ A route that is missing from the table is refused, even for an admin. A user wit
 refused unless the route opts in.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple

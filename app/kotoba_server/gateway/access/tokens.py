@@ -4,8 +4,6 @@ A token's signature is checked once. Its expiry, its signing key and the privile
 checked for every request. Only a server with ``--oidc-file`` imports this module, and so PyJWT.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

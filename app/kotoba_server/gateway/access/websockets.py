@@ -6,8 +6,6 @@ which ends up in logs. They are checked periodically while the socket is open. R
 closes the socket with 4000 + the HTTP status.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Bookmarks: session timestamps as Neo4j's clients pass them on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

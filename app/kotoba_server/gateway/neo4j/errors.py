@@ -4,8 +4,6 @@ A driver retries a transaction after a ``TransientError``. That class is therefo
 the transaction certainly did not commit and a retry may succeed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 import orjson

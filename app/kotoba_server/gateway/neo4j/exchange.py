@@ -4,8 +4,6 @@ Access, limits and open transactions are those of ``/v1/cypher``. As over Bolt, 
 integer, and no result is truncated. The response is sent whole, so its status is always final.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import TYPE_CHECKING, Final, cast

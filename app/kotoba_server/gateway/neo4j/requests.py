@@ -1,7 +1,5 @@
 """Readers of requests to Neo4j's HTTP APIs, whose parameters are plain or typed JSON."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Result formats of Neo4j's HTTP APIs. Each writes the members of one statement's JSON object."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol

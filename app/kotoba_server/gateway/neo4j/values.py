@@ -1,7 +1,5 @@
 """Writers of Cypher values in the JSON formats of Neo4j's HTTP APIs, for ``write_nested``."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterator
 from itertools import chain

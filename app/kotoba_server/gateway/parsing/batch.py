@@ -5,8 +5,6 @@ here. The others go to the database in one call, and their results are merged ba
 A transaction fails as a whole at its first error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Request body reading and JSON validation, within the limits of size, rate and memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reader of Cypher requests over HTTP: parses the body and converts the parameters to values."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from itertools import chain, islice, repeat
 from operator import contains

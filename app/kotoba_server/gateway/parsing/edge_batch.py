@@ -4,8 +4,6 @@ Imports send these. The operations are decoded without pydantic models. This par
 errors: it leaves every other batch to ``batch.py``.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Checks on JSON text that the parsers do not make: too many values, and duplicate keys."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final

@@ -6,8 +6,6 @@ brackets and commas outside strings finds the cuts. An item that is longer than 
 entered, and cut in the same way.
 """
 
-from __future__ import annotations
-
 import re
 from codecs import BOM_UTF8
 from itertools import chain

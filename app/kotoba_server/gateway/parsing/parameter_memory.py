@@ -3,8 +3,6 @@
 A request is charged as it arrives and as it is decoded, until its statement ends.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple, Protocol
 

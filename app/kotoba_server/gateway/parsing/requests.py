@@ -3,8 +3,6 @@
 Invalid input raises a KotobaError. Nothing here parses the content of a body.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from io import BytesIO

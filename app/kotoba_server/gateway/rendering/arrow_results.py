@@ -7,8 +7,6 @@ Rows are converted by the client library's mapping, in a thread. Values other th
 by way of their JSON form, as they do in a client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import struct

@@ -1,7 +1,5 @@
 """Conditional reads with If-None-Match (RFC 9110, section 13.1.2)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.types import Scope

@@ -4,8 +4,6 @@ NDJSON has a line for the columns, a line for each row, and a last line. That is
 ``{"error": <problem>}`` if a streamed statement fails after the status line has been sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """Responses to failed requests, which also end their entries in the query log."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from starlette.types import Scope

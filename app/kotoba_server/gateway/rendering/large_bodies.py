@@ -3,8 +3,6 @@
 Copying or encrypting such a body at once would stall the event loop, and so delay Raft.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.responses import Response

@@ -1,7 +1,5 @@
 """Incremental serializer for nested values of any depth and length."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 It uses dictionaries and orjson instead of pydantic models: 1 µs for an operation against 4 µs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final

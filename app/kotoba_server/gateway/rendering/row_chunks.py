@@ -1,7 +1,5 @@
 """Row chunks: splits a result so that JSON and Bolt can encode many rows of scalars in one call."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from types import NoneType

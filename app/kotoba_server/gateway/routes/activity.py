@@ -1,7 +1,5 @@
 """Endpoints that list and terminate running Cypher transactions."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Backup endpoints: backup jobs, history pins, and archive segments."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Cypher endpoints: ``POST /v1/cypher``, and the begin and commit of explicit transactions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Database endpoints: list, create, clone, show and drop."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Bulk delete endpoints: delete all nodes or edges, or all with a label, in steps."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Final
 

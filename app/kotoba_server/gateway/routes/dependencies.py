@@ -3,8 +3,6 @@
 Every dependency is a coroutine, because FastAPI would run a plain function in a thread.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Depends, Header, Request

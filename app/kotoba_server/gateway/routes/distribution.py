@@ -1,7 +1,5 @@
 """Distribution endpoint: replicas and leaders per server."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -3,8 +3,6 @@
 The pages work offline; their files come from fastapi-offline.
 """
 
-from __future__ import annotations
-
 import asyncio
 from importlib.resources import files
 from typing import Final

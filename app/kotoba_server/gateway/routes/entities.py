@@ -1,7 +1,5 @@
 """Entity endpoints: read nodes, edges and blocks by CID."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 

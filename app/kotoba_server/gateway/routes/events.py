@@ -10,8 +10,6 @@ Close codes:
 - 4000 + the HTTP status of any other error, such as 4503.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

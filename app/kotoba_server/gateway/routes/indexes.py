@@ -1,7 +1,5 @@
 """Property index endpoints: declare, list and drop. The label index needs no declaration."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 from urllib.parse import unquote_to_bytes
 

@@ -1,7 +1,5 @@
 """Diagnostics endpoint: the cluster's current problems and their remedies."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

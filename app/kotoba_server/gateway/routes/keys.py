@@ -1,7 +1,5 @@
 """API key endpoints: create, list and revoke."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from fastapi import Body, Depends, Path, Response

@@ -1,7 +1,5 @@
 """Membership and rebalancing endpoints: list, change and remove members; control replica moves."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -3,8 +3,6 @@
 In both, a transaction is known by its number.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """Write endpoints: ``POST /v1/operations`` and ``POST /v1/operations/batch``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 

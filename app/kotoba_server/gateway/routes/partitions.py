@@ -1,7 +1,5 @@
 """Partition endpoints: replicas and leaders, lookup by CID, and leader transfer."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import msgspec

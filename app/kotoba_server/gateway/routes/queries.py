@@ -1,7 +1,5 @@
 """JSON query endpoints: ``POST /v1/query`` and ``POST /v1/query/explain``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Restore and bulk load endpoints. A bulk load is a restore whose segments a client sends."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

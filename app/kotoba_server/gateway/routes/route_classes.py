@@ -5,8 +5,6 @@ FastAPI reads a body of any size and parses it leniently. These classes leave bo
 same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Search endpoint: ``POST /v1/search``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from fastapi import Body, Request, Response

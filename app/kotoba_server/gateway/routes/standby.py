@@ -1,7 +1,5 @@
 """Standby cluster endpoints: replication from a primary, switchover and promotion."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Endpoints that report and reset the statement statistics."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Status endpoints: cluster status, health, liveness and readiness probes, and metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Final
 

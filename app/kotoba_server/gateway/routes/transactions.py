@@ -1,7 +1,5 @@
 """Transaction endpoint: ``POST /v1/transactions``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Final
 

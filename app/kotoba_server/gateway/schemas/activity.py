@@ -1,7 +1,5 @@
 """API schemas for running Cypher transactions."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field

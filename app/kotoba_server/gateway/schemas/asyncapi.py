@@ -3,8 +3,6 @@
 OpenAPI describes only requests and responses; this document describes the pushed messages.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """API schemas for backups, backup schedules and history pins."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from pydantic import Field

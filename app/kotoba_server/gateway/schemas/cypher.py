@@ -1,7 +1,5 @@
 """API schemas for Cypher statements, their parameters and their results."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAliasType
 
 from pydantic import Field, TypeAdapter

@@ -1,7 +1,5 @@
 """API schemas for bulk deletion of all nodes or edges, or of all with a label."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """Response models that are derived from the structs which their routes serialize."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

@@ -1,7 +1,5 @@
 """API schemas for the distribution of replicas and leaders over servers."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """API schemas for nodes and edges."""
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAliasType
 
 from pydantic import Field

@@ -3,8 +3,6 @@
 They document the output of :func:`kotoba_server.gateway.routes.events.event_json`.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal, TypeAliasType
 
 from fastapi.encoders import jsonable_encoder

@@ -1,7 +1,5 @@
 """API schemas for property indexes and unique constraints."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field

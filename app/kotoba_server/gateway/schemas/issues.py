@@ -1,7 +1,5 @@
 """API schemas for the diagnostics of :mod:`cluster_core.server.diagnostics`."""
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAliasType
 
 from pydantic import Field

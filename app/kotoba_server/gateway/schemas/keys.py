@@ -1,7 +1,5 @@
 """API schemas for API keys, and the security section of the OpenAPI document."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Final, Literal, TypeAliasType
 

@@ -1,7 +1,5 @@
 """API schemas for cluster membership and rebalancing."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """API schemas of Neo4j's Query API and transactional HTTP API. Field names are Neo4j's."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field

@@ -1,7 +1,5 @@
 """API schemas for operations, batches and transactions, and their conversion to core types."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Any, Final, Literal, TypeAliasType
 

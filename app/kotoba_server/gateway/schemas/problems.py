@@ -1,7 +1,5 @@
 """API schemas for error responses (RFC 9457 problem documents)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, TypeAliasType
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema

@@ -1,7 +1,5 @@
 """API schemas for the JSON query language, and their conversion to logical plans."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal, TypeAliasType
 
 from pydantic import ConfigDict, Discriminator, Field, Tag, TypeAdapter, WithJsonSchema
@@ -97,7 +95,7 @@ class Comparison(RequestPart):
 class AllOf(RequestPart):
     """True if all conditions are true."""
 
-    and_: Annotated[Items[Where], Field(alias="and")]
+    and_: Annotated[tuple[Where, ...], Field(alias="and", fail_fast=True)]
 
     def to_plan(self, where: str) -> plan.Where:
         return plan.AllOf(_conditions(self.and_, f"{where}.and"))
@@ -106,7 +104,7 @@ class AllOf(RequestPart):
 class AnyOf(RequestPart):
     """True if at least one condition is true."""
 
-    or_: Annotated[Items[Where], Field(alias="or")]
+    or_: Annotated[tuple[Where, ...], Field(alias="or", fail_fast=True)]
 
     def to_plan(self, where: str) -> plan.Where:
         return plan.AnyOf(_conditions(self.or_, f"{where}.or"))

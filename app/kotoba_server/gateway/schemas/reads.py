@@ -1,7 +1,5 @@
 """API schemas for reading single entities, their blocks, history and neighbours."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field

@@ -1,7 +1,5 @@
 """API schemas for restore and bulk load."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from pydantic import Field

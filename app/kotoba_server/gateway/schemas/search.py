@@ -1,7 +1,5 @@
 """API schemas for searches in vector and full-text indexes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Final
 
 from pydantic import Field, FiniteFloat

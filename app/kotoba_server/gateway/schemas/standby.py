@@ -1,7 +1,5 @@
 """API schemas for standby replication."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """API schemas for the statement statistics."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

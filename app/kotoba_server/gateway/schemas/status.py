@@ -1,7 +1,5 @@
 """API schemas for cluster status, health and partitions (``common/reports/status.py``)."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal, TypeAliasType
 

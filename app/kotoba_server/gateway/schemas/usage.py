@@ -1,7 +1,5 @@
 """API schemas for the resource usage of the servers (``common/reports/usage.py``)."""
 
-from __future__ import annotations
-
 from cluster_core.common.reports import usage
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import ResponseModel

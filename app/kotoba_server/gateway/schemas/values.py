@@ -4,8 +4,6 @@
 :mod:`cluster_core.common.hlc` the text form of timestamps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import islice

@@ -1,7 +1,5 @@
 """The address and credentials of a source database, from the options of ``kotoba import``."""
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass, field

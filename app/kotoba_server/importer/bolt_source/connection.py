@@ -1,7 +1,5 @@
 """A read-only connection to the source database, through Neo4j's official driver."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterator

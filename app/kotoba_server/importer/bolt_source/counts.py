@@ -1,7 +1,5 @@
 """Counts of nodes by label and of relationships by type, in the source and in the target."""
 
-from __future__ import annotations
-
 from collections import Counter
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple

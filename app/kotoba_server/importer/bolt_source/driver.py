@@ -1,7 +1,5 @@
 """The import of Neo4j's driver, an optional dependency."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from typing import Final

@@ -1,7 +1,5 @@
 """Translates Memgraph's listings of indexes and constraints into the columns of Neo4j's."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

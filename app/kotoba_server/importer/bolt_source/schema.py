@@ -5,8 +5,6 @@ The statements are built from the columns of ``SHOW INDEXES`` and ``SHOW CONSTRA
 source run any statement in the target.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

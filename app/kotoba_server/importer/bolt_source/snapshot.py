@@ -5,8 +5,6 @@ is written last, so a snapshot without one is incomplete, and none of it has bee
 manifest outlives the rows, as the record of a finished import.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator

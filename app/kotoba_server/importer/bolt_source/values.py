@@ -1,7 +1,5 @@
 """Conversion of a source's property values to the JSON of an import."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple

@@ -8,8 +8,6 @@ If one file can hold both nodes and edges, the module also defines ``holds_both(
 a file is read twice, as a source of each kind.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from importlib import import_module

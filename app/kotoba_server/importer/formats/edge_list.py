@@ -1,7 +1,5 @@
 """NetworkX's edge lists: two names on each line, and a Python dictionary, a weight or nothing."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Encoding detection: for Unicode by the first bytes, and for legacy code pages by the text."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Row builder for the formats that describe a graph, where ``--map`` applies to properties."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 The file is first checked as a whole, so a truncated one is refused before anything is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Streaming parser for GraphML: yields its nodes or edges with their data as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final

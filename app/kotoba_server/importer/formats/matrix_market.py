@@ -1,7 +1,5 @@
 """Matrix Market files: each entry of a sparse matrix is an edge from its row to its column."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Recognition of file formats by the start of their content."""
 
-from __future__ import annotations
-
 import csv
 import json
 import re

@@ -4,8 +4,6 @@ Code pages differ in a few letters: ``Győr`` in cp1250 is ``Gyõr`` in cp1252. 
 such words for letter statistics, but a wrong reading seldom obeys the rules of any one language.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Final

@@ -4,8 +4,6 @@ The pass covers the whole file, because the first byte that is not UTF-8 may com
 refuses a decompression bomb, a damaged archive and an overlong line before anything is written.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import re

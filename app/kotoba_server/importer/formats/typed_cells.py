@@ -1,7 +1,5 @@
 """Shared steps of the formats whose values have types of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An incremental XML parser that expands no entities and opens no other file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import IO, Final, NoReturn
 from xml.parsers import expat

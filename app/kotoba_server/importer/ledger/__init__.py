@@ -8,8 +8,6 @@ flight. They are sent again with the same Idempotency-Key and nonces, and so cre
 A bulk load may record its nodes earlier, because it cannot finish without them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import sha256
 from pathlib import Path

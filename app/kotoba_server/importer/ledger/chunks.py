@@ -3,8 +3,6 @@
 A witness is an entity that a file wrote. A rerun looks it up to notice deletions.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import repeat

@@ -4,8 +4,6 @@ A finished file is *reopened* for another pass if rows were appended to it, or i
 nodes that may exist now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ A name takes at most 64 bytes whatever its length; in a ``dict`` it takes 160 an
 in insertion order behind an open-addressing index, and a whole batch is probed at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from typing import Final

@@ -3,8 +3,6 @@
 The identities of merged rows are claimed likewise: the first row wins, in every attempt.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache

@@ -3,8 +3,6 @@
 Tables are only ever added, so older state files open as they are.
 """
 
-from __future__ import annotations
-
 import secrets
 import sqlite3
 from collections.abc import Iterable, Sequence

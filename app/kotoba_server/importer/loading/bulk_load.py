@@ -6,8 +6,6 @@ the import, the file and the line, and all carry the load's start time. A chunk 
 is therefore the same segment, and changes nothing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Progress polling for the column cache and the search indexes, after a bulk load or a restore."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

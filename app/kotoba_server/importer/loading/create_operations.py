@@ -1,7 +1,5 @@
 """Conversion of import rows to ``create_node`` and ``create_edge`` operations."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Disk space check at the start of a restore or bulk load. It estimates, so it only warns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import closing
 from math import inf

@@ -4,8 +4,6 @@ An identity begins with its value's sort key. Files are often ordered by their k
 changes a few pages of the ledger's B-tree. With hashes alone, it would change one for each row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import compress
 from typing import Any, Final

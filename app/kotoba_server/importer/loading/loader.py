@@ -12,8 +12,6 @@ An update sends merges, which need no key, and may restart at any time. A bulk l
 Nodes are loaded before the edges that refer to them. Memory holds one chunk per connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing

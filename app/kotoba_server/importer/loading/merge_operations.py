@@ -5,8 +5,6 @@ merge needs no Idempotency-Key, because a retry finds what the first attempt cre
 only if no other row describes the same node or edge, so such a row is an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import Any, Final

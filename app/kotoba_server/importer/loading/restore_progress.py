@@ -1,7 +1,5 @@
 """Progress polling for a restore or the last phases of a bulk load."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """The summary of an import: a table of counts, and the failed rows grouped by cause."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Merge keys for ``import --update``: finds or declares the unique index of each node label."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

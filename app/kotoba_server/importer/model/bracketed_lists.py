@@ -1,7 +1,5 @@
 """Lists in brackets, as JSON, Python, numpy and PostgreSQL write them into one field."""
 
-from __future__ import annotations
-
 import ast
 import re
 from contextlib import suppress

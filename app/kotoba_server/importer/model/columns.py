@@ -9,8 +9,6 @@ A field is ``name:type``, as in ``neo4j-admin import``; docs/reference/import.md
 ``name:json`` is any value, as in the HTTP API; its name too may be a JSON string.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from base64 import b64decode, b64encode

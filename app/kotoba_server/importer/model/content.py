@@ -5,8 +5,6 @@ Every row has a *line*, which error messages cite and which increases through th
 they must be the same in every attempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Header resolution: turns a file's header and the mappings into checked columns."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Nested JSON values: objects, and lists of objects or lists. No property can hold one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

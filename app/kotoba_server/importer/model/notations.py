@@ -4,8 +4,6 @@ The functions here translate them to the standard notation, and never guess: a t
 readings, such as ``1,234`` or ``01/02/2024``, needs a :class:`Notation` that selects one.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ If several names fit, a table takes the most specific, such as ``source_id`` bef
 graph file first takes the keys that its writers reserve, since any other key is a user's property.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache

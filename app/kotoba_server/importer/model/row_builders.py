@@ -1,7 +1,5 @@
 """Row builders: convert the cells of a table, or JSON objects, to nodes and edges."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Row types of the importer: single rows with their line numbers, and column batches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, repeat

@@ -1,7 +1,5 @@
 """The description of an input file: its path, format and options, and what planning found."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields

@@ -5,8 +5,6 @@ found by its label or name, or else by its keys. The handles become the IDs, in 
 one column of ends may refer to several collections.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

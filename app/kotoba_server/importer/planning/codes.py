@@ -1,7 +1,5 @@
 """Tells codes such as the sections ``1.1`` and ``1.10`` from floats, which would merge them."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The loader treats a derived input like a file of its own, with its own identity 
 derived row keeps the line of the row that it comes from, and no two have the same line.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
 from contextlib import closing

@@ -5,8 +5,6 @@ names tell the cases apart. So an end gets its own space if its IDs collide and 
 and otherwise a warning.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

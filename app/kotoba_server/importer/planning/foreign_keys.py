@@ -4,8 +4,6 @@
 joins each to the Customer whose ID is in that column. ``<-[TYPE]-`` reverses the edge.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Detects edges that refer to another column of their nodes than the ID, as GraphRAG's do."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import closing
 from typing import Final

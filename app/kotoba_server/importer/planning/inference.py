@@ -4,8 +4,6 @@ A column is judged by all its values, in a pass before anything is written. With
 ``--infer-types``, that pass is made only if the sample has a value in an unusual notation.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

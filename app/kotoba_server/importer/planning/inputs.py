@@ -1,7 +1,5 @@
 """Input planning: turns the options of ``kotoba import`` into checked sources."""
 
-from __future__ import annotations
-
 import codecs
 import csv
 import io

@@ -5,8 +5,6 @@ base name, or a glob. ``COLUMN`` is the whole field, the name before its type, o
 ``#2``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Edge ends that no node file defines: ``--create-missing-nodes``, and the check without it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final

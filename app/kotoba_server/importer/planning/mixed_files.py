@@ -4,8 +4,6 @@ Only a file that both ``--nodes`` and ``--edges`` name is divided. If all its ob
 each is an end of its own edge, then each is a node as well as an edge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, islice

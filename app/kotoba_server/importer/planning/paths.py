@@ -1,7 +1,5 @@
 """Path expansion: the files that a glob, a regular expression or a folder stands for."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

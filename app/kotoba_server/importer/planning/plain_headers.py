@@ -7,8 +7,6 @@ files overlap. The choice depends only on the files and options, so a resumed im
 Plain ids that are not unique, and that no edge needs, are mere properties.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections import defaultdict

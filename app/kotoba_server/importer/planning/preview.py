@@ -1,7 +1,5 @@
 """Shows how files are read: what was detected before an import, and the report of a dry run."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from contextlib import closing

@@ -4,8 +4,6 @@ A property may hold labels, and the rows of a file of nodes may be edges. Neithe
 is stored.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Samples: the columns of a file and their first cells, from which the import is planned."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@
 and one must quote an item or separate its items by the list delimiter.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A check that needs a scan may time out on a large graph, and then returns None.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

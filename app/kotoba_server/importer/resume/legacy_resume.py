@@ -4,8 +4,6 @@ A resumed import skips finished chunks and repeats the others, so it must cut th
 send the same rows. That holds only for a file in which nothing is detected, skipped or tolerated.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

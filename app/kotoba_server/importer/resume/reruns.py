@@ -17,8 +17,6 @@ Every row of edges is checked. Nodes and deletions are checked by samples, which
 entirely, because a search for nodes may scan their label. Deletions are also found by counting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ its processes import that module again. They get no import hooks from their pare
 a pickle of ``sys.path``. So an entry of that list carries the sources.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec

@@ -1,7 +1,5 @@
 """The plugin loader: imports the sources that the server has sent, and locates errors in them."""
 
-from __future__ import annotations
-
 import errno
 import inspect
 import traceback

@@ -1,7 +1,5 @@
 """The main loop of a plugin worker. ``tx.run`` enters it again, to serve nested calls."""
 
-from __future__ import annotations
-
 import faulthandler
 import inspect
 import multiprocessing.context

@@ -1,7 +1,5 @@
 """Routines: a plugin's functions and procedures, with the Cypher types of their annotations."""
 
-from __future__ import annotations
-
 import inspect
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Conversion between Cypher's values and those that a plugin takes and returns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 

@@ -1,7 +1,5 @@
 """Client methods that administer the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote

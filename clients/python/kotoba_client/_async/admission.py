@@ -5,8 +5,6 @@ timeout begins, so that a few connections serve them all. A call that turns out 
 its place, so long statements do not hold up short ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import OrderedDict, deque

@@ -1,7 +1,5 @@
 """Base of the client: its connection, its settings and raw requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import datetime

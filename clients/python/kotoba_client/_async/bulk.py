@@ -1,7 +1,5 @@
 """Batched writes: splits operations into batches and keeps a bounded number in flight."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator
 from itertools import count
 from time import monotonic

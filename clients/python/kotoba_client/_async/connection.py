@@ -1,7 +1,5 @@
 """HTTP transport: retries each request across servers until it succeeds or times out."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from base64 import b64encode

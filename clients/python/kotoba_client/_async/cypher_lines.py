@@ -1,7 +1,5 @@
 """Reader of a Cypher result in NDJSON: the columns, a line for each row, and the summary."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any, Final
 

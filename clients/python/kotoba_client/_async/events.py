@@ -1,7 +1,5 @@
 """Event subscription over WebSocket, with failover to another server when the stream breaks."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import AbstractAsyncContextManager

@@ -7,8 +7,6 @@ server has answered neither for :data:`FROZEN_S`. TCP keep-alive detects a conne
 although its server is alive.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterable

@@ -9,8 +9,6 @@ key that this client did not make may be that of such a load, so its load is sen
 Either client can then finish what the other began.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterable, Callable, Hashable, Iterable, Sequence
 from contextlib import suppress

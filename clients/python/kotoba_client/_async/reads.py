@@ -1,7 +1,5 @@
 """Client methods that read nodes, edges and changes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from math import isfinite
 from typing import Any, Literal, TypeAlias

@@ -5,8 +5,6 @@ date key. pandas causes it by having no dtype for dates. The check reads a bound
 nothing at all for a frame without timestamps.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """WebSocket adapter for asyncio. ``_sync/sockets.py`` has the same interface."""
 
-from __future__ import annotations
-
 import asyncio
 
 from websockets.asyncio.client import ClientConnection, connect

@@ -1,7 +1,5 @@
 """Client methods that run Cypher."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """I/O and concurrency primitives for asyncio. ``_sync/world.py`` has the same interface."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import (

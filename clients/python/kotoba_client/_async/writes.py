@@ -1,7 +1,5 @@
 """Client methods that write nodes and edges."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 
 import msgspec

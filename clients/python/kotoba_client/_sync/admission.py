@@ -1,7 +1,5 @@
 """Admission of concurrent calls. Their number is that of the program's threads, so none waits."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 
 __all__ = ["Admission"]

@@ -7,8 +7,6 @@ server lets only one request have a key, so the rows are never written in both f
 the outcome of the statement is unknown. Upserts need no key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from itertools import chain, groupby

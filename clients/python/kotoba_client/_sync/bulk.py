@@ -2,8 +2,6 @@
 
 """Batched writes: splits operations into batches and keeps a bounded number in flight."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from itertools import count
 from time import monotonic

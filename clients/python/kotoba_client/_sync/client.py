@@ -2,8 +2,6 @@
 
 """The public client, composed of its parts, and the loads of data frames that use several."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Sequence
 from typing import Any

@@ -2,8 +2,6 @@
 
 """Reader of a Cypher result in NDJSON: the columns, a line for each row, and the summary."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, Final
 

@@ -2,8 +2,6 @@
 
 """Event subscription over WebSocket, with failover to another server when the stream breaks."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator, Mapping
 from contextlib import AbstractContextManager

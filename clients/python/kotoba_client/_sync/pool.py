@@ -6,8 +6,6 @@ The pool of httpcore compares all its connections with each other whenever a req
 With a few hundred concurrent calls, that freezes the program.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress

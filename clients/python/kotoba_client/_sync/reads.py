@@ -2,8 +2,6 @@
 
 """Client methods that read nodes, edges and changes."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from math import isfinite
 from typing import Any, Literal, TypeAlias

@@ -1,7 +1,5 @@
 """Blocking WebSocket adapter. ``_async/sockets.py`` has the same interface."""
 
-from __future__ import annotations
-
 import atexit
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -2,8 +2,6 @@
 
 """Client methods that run Cypher."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """I/O and concurrency primitives for threads. ``_async/world.py`` has the same interface."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -2,8 +2,6 @@
 
 """Client methods that write nodes and edges."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 
 import msgspec

@@ -7,8 +7,6 @@ Unlike the column cache, it outlives a replica that is moved or replaced by a Ra
 searches cannot do without it. The new replica has the same history, unless the old one diverged.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from hashlib import sha256

@@ -3,8 +3,6 @@
 Each index of the local catalog gets a task for its upkeep (``upkeep.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -20,8 +20,6 @@ if it exceeds the budget, or if the change log no longer reaches back to its wat
 prevent the last after a long stop, garbage collection waits until the copies are loaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

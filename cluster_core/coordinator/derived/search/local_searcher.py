@@ -1,7 +1,5 @@
 """A search of this server's content at one snapshot, for its own statement or for a peer's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, Final

@@ -9,8 +9,6 @@ back from those that have borrowed since, even if they are busy. Small indexes t
 all use the reserve beyond the limit (``common/resources/tenants.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from math import inf

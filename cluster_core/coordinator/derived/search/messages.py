@@ -3,8 +3,6 @@
 It imports no search library, because every database registers its handler when it is opened.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import msgspec

@@ -4,8 +4,6 @@ A build runs at full speed while it delays searches or ``db.awaitIndexes()``, si
 invert their priority.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Iterator

@@ -14,8 +14,6 @@ Prefixes and patterns have a constant score, and need no statistics. Equal score
 but which of them make a limit depends on the holders.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence

@@ -4,8 +4,6 @@ A task follows the change log, moves new entries into the library's index, relea
 writes the saved copy. No search depends on it: a statement advances the index to its own snapshot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -5,8 +5,6 @@ be listed, terminated and suspended. So have the statements that wait for a lock
 otherwise keep out reads, and the commit that they wait for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial

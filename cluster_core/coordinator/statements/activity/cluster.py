@@ -4,8 +4,6 @@ Only its coordinating server knows a transaction, so every server is asked. This
 server that is down, slow, or of a release without these requests is reported as unreachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence

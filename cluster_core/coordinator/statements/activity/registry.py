@@ -8,8 +8,6 @@ block, so it is never interrupted and its client learns the true outcome. Schema
 never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and undoes its work.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Hashable, Mapping
 from hashlib import sha256

@@ -4,8 +4,6 @@ As in ``SHOW TRANSACTIONS``, an admin sees and resets the statements of all clie
 client only its own.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from itertools import accumulate

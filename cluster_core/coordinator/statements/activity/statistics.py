@@ -5,8 +5,6 @@ of others. When the table is full, entries are evicted from the largest owner, s
 that took the least time recently. A tenant that keeps sending new statements evicts only its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import log2

@@ -9,8 +9,6 @@ task of its own and commits with a new deadline, and the statement waits for all
 it fails. Neither a timeout nor a termination therefore leaves the number of commits in doubt.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -4,8 +4,6 @@ A driver retries such a transaction as a new one. The retry is recognized by its
 statements, and reserves what they read before they respond (``write_locks.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

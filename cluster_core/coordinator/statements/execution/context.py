@@ -1,7 +1,5 @@
 """Statement context: the server's subsystems that a Cypher statement uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial

@@ -10,8 +10,6 @@ ones. A transaction that meets an obstacle is retried as single deletions. Those
 overload, so a slow one is retried in parts, and one that is not admitted is left to the next step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -13,8 +13,6 @@ conflict with it. These rules keep it from deleting too much:
    Timestamps would not do, since they stay ahead after wrong clocks are corrected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Iterable, Mapping, Sequence

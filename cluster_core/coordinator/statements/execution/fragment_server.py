@@ -5,8 +5,6 @@ this server's scheduler and memory budget with its own statements, and is cancel
 request. It only reads, and its store is never committed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -9,8 +9,6 @@ property key in a graph too large to scan, and when a search fails or the budget
 restricted user gets none, since its absence would reveal a hidden name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections import Counter

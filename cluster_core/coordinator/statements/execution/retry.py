@@ -3,8 +3,6 @@
 Claims bound the number of attempts (``write_locks.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from math import inf

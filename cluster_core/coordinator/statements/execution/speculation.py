@@ -21,8 +21,6 @@ fails silently, its outcome can thus be unknown, like that of a plain ``CREATE``
 lets the server retry it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -9,8 +9,6 @@ response of an attempt that changed nothing or failed is stored too, because an 
 still be in flight. The first to arrive wins.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from copy import copy

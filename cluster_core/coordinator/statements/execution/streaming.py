@@ -8,8 +8,6 @@ A suspended statement keeps its admission slot and its operators' memory. Its ti
 the time in which it runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable

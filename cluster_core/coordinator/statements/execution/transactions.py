@@ -10,8 +10,6 @@ The first statement may call a procedure that commits batches, because drivers p
 transaction. Those batches are no part of it: the transaction takes its snapshot after them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

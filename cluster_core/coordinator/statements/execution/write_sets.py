@@ -5,8 +5,6 @@ other indexes than this server knows. They cannot be segmented, so a large trans
 commits as write sets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import compress, groupby, islice
 from operator import attrgetter

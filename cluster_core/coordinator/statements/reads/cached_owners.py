@@ -11,8 +11,6 @@ A value index only suggests the owner. The result rests on two checks:
 The cache never proves that a key is unused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@ without a type, and either when it has too many predicate reads. It can thus be 
 store, so every fourth attempt to commit reads the store.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from itertools import chain

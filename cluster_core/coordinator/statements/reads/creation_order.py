@@ -8,8 +8,6 @@ nonce in memory. An entity whose nonce is lost, to a restart or to garbage colle
 others of its transaction, in an order that the properties determine.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Advice rests on the scans that ran. A lookup that the column cache or a unique k
 scan of the store, and so gives none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

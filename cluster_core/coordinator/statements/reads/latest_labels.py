@@ -4,8 +4,6 @@ A change of labels may hide a node or its properties. It must hide their earlier
 ``as_of`` would undo it. A relationship never changes its type, and needs no such check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

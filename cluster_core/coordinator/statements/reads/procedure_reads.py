@@ -5,8 +5,6 @@ They are noted above the caches of the write overlay, which hide a repeated read
 No commit is validated against them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The read set is bounded. When there are too many individual reads, a predicate r
 of them takes their place.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache

@@ -8,8 +8,6 @@ A read set must not depend on a hidden value of a visible element. A writer coul
 for a guess, change that element in a second transaction, and see whether the first one conflicts.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from functools import cached_property, partial

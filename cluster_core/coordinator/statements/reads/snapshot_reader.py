@@ -4,8 +4,6 @@ The snapshot is taken on first use, so a statement that only creates takes none.
 statement every read enters the read set, whether or not it finds anything.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import cached_property, partial

@@ -7,8 +7,6 @@ to a few percent. A server samples its own replicas on demand and caches the res
 without a replica of the database asks a server that has some.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Adjacency cache: the snapshot's relationships of nodes that will be expanded one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import chain
 from typing import Final

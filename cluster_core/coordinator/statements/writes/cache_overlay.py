@@ -1,7 +1,5 @@
 """Lays a transaction's write buffer over a view of the column cache."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.columns.reads.overlay import OverlayView

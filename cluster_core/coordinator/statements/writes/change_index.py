@@ -4,8 +4,6 @@ An index is built on its first use and updated on each later one, so a read cost
 the changes since the previous read, and a transaction that never reads its writes pays nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias, cast

@@ -4,8 +4,6 @@ Clauses, procedures and plugins all write through the buffer, so none needs a ch
 write from columns that is not evidently allowed declines, and its rows are checked one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 

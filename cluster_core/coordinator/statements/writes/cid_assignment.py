@@ -7,8 +7,6 @@ transaction become a second version that replaces the first.
 A nonce begins with the temporary id, from which ``reads/creation_order.py`` recovers the order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from hashlib import sha256

@@ -4,8 +4,6 @@ It lets a statement of an explicit transaction raise its own violation. The part
 the authority: they check every write at the commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

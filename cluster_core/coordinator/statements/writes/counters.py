@@ -1,7 +1,5 @@
 """Statement counters, kept in two ways: HTTP reports the net effect, and Bolt the operations."""
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.cypher.statements import Effects

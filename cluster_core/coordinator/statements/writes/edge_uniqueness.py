@@ -5,8 +5,6 @@ This gives a statement its own violation, and tells a write set which stale owne
 one of them has taken its key again since the snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ A read-only statement creates a new object each time, which is freed with its ro
 statement keeps one object per entity, so that every reference sees its changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import chain, filterfalse
 from typing import Final, Literal, cast

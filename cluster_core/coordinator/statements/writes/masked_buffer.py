@@ -15,8 +15,6 @@ fixed while it runs, since the planner assumes that a change of labels leaves pr
 ``SET n:Employee, n.salary = n.salary + 1`` must not read null. The next statement gets a new mask.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 

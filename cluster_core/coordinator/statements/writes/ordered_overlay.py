@@ -13,8 +13,6 @@ the sorting of pages.
 A read is sorted by its size alone, whatever the ``LIMIT``, so all pages cut the same order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing

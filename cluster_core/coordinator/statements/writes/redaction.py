@@ -4,8 +4,6 @@ Constraints see everything. A duplicate's error would name the other element, wh
 and quote the key, of which the user need not have supplied every value.
 """
 
-from __future__ import annotations
-
 from cluster_core.errors import AlreadyExists, ConstraintViolated, KotobaError, RefusedBefore
 from cluster_core.graph.indexes.unique import describe_key
 

@@ -8,8 +8,6 @@ That scan is not in the read set. Each seek still records its own search, so the
 conflicts with the same writes as if it had scanned.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Hashable
 from dataclasses import dataclass
 from typing import Final, TypeAlias, cast

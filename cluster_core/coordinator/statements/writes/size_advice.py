@@ -1,7 +1,5 @@
 """Advice for a transaction that is too large: its refusal names a form that works."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -5,8 +5,6 @@ This check sees the snapshot and the transaction's own changes. The commit remai
 also detects duplicates that concurrent transactions created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final

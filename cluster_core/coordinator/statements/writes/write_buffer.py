@@ -1,7 +1,5 @@
 """Write buffer: a transaction's uncommitted changes, indexed so that it can read its own writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import chain, compress, count, filterfalse, repeat
 from operator import add, attrgetter

@@ -1,7 +1,5 @@
 """Memory accounting of write transactions: what they hold, and what their commit will need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

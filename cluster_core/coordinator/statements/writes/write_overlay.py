@@ -1,7 +1,5 @@
 """Read-your-writes overlay: merges a transaction's write buffer into its snapshot reads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import (
     AsyncGenerator,

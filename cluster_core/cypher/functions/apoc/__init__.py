@@ -1,7 +1,5 @@
 """The commonly used functions of Neo4j's APOC library (``docs/reference/procedures.md``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.functions.apoc import (

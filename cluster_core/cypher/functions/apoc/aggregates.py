@@ -3,8 +3,6 @@
 All ignore null. None has a partial form, so a distributed statement runs them on its coordinator.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections.abc import Callable

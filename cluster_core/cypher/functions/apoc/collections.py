@@ -4,8 +4,6 @@ Items are the same if ``DISTINCT`` would merge them, but a search for null finds
 operation with a null list returns the other list as it is.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable

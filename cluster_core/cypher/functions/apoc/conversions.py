@@ -1,7 +1,5 @@
 """``apoc.convert``, and the APOC functions that inspect any value."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 from types import NoneType

@@ -1,7 +1,5 @@
 """``apoc.date`` and ``apoc.temporal``: timestamps, and dates as text in Java's patterns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import Final

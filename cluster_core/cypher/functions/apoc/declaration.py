@@ -1,7 +1,5 @@
 """Declaration of an APOC function by its signature, and the argument checks that they share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import reduce

@@ -1,7 +1,5 @@
 """The APOC functions of nodes, relationships and paths that read no adjacency list."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import NoneType
 from typing import Final

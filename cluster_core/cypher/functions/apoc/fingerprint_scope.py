@@ -1,7 +1,5 @@
 """The options of ``apoc.hashing.fingerprinting``: which parts of a value its checksum covers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from types import NoneType
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Programs store these hashes and use them as keys, so each value is spelled exactly as in Java.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from functools import partial

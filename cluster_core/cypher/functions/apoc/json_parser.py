@@ -5,8 +5,6 @@ any character, and ``NaN`` and ``Infinity``. Standard JSON goes straight to the 
 Other text is rewritten token by token, and then decoded.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

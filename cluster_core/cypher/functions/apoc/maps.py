@@ -1,7 +1,5 @@
 """``apoc.map``: functions that build, read and change maps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import chain, repeat

@@ -1,7 +1,5 @@
 """``apoc.text`` functions that search with a regular expression, by the rules of Java."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

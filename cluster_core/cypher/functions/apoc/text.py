@@ -1,7 +1,5 @@
 """``apoc.text``: string functions without regular expressions. A character is a code point."""
 
-from __future__ import annotations
-
 import base64
 import re
 import string

@@ -1,7 +1,5 @@
 """``apoc.util.validatePredicate``: a guard, with which programs enforce their access rules."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Final

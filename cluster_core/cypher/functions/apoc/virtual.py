@@ -4,8 +4,6 @@ A virtual element has a record with a CID of its own, so it reads like a stored 
 finds it. Its version marks it, and the write buffer refuses to change or connect it.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from types import NoneType
 from typing import Final

@@ -4,8 +4,6 @@ No rule depends on another for correctness, so a test may remove any entry. The 
 annotate patterns, so no rule that changes a pattern may follow them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.logical.context import Rule

@@ -8,8 +8,6 @@ a later filter, and test the result of a ``CALL`` (``subquery_values.py``) or of
 An ``EXISTS`` in any other place, such as under ``NOT``, gets a ``join_node`` for a hash join.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, islice, product

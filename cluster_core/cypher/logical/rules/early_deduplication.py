@@ -5,8 +5,6 @@ the live slots before the next operator that searches the graph. It also gives e
 ``live`` slots, so that the planner can do the same between hops, whose order it chooses.
 """
 
-from __future__ import annotations
-
 from cluster_core.cypher.logical.analysis import slots_bound
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.demand import Demand

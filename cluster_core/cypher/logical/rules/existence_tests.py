@@ -4,8 +4,6 @@
 test. The columns that its subquery returns are not computed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from operator import eq, ge, gt, le, lt, ne

@@ -4,8 +4,6 @@ The value is then computed for a subset of the same rows, so it raises no new er
 that yields one row for each input row counts as a projection of its columns.
 """
 
-from __future__ import annotations
-
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_bound, slots_read
 from cluster_core.cypher.logical.context import Context

@@ -3,8 +3,6 @@
 Lookups between the two, and filters that the first has prefilters of, move after the fused pattern.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match

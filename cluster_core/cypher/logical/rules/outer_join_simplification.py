@@ -4,8 +4,6 @@ So does one whose nulls are only skipped by aggregates, if groups without other 
 It stays optional for ordered input, since only an outer join restores the order of its input.
 """
 
-from __future__ import annotations
-
 from itertools import zip_longest
 
 from cluster_core.cypher.functions import FUNCTIONS

@@ -7,8 +7,6 @@ Further down, it meets rows that never reach the place where it was written. So 
 stays there, and a :class:`Prefilter` of it moves instead.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ one branch, the union of the branches gives the same results as their join: a ro
 its own branch, and null for the others. Each branch keeps every input row, and so every group.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -9,8 +9,6 @@ A condition that may raise stays as it is, and only the searchable parts of its 
 added, as prefilters if they may raise too.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ uncorrelated subquery stays, because it runs only once for all rows. So does one
 order, which a join need not keep.
 """
 
-from __future__ import annotations
-
 from cluster_core.cypher.logical.analysis import gives_order, is_barrier
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.operators import CallSubquery, Filter, Match, Operator, Projection

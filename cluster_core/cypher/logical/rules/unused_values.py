@@ -3,8 +3,6 @@
 A ``WITH`` that only passes on or renames variables disappears. A value that may raise stays.
 """
 
-from __future__ import annotations
-
 from cluster_core.cypher.logical.analysis import slots_read
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import can_raise

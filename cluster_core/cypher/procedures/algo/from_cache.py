@@ -8,8 +8,6 @@ neither snapshot is above the watermark. These versions change a projection:
 - a relationship of a selected type between selected nodes is created or deleted, or changes weight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import repeat

@@ -1,7 +1,5 @@
 """Reads a subgraph from the store, including the transaction's own writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import aclosing
 from typing import cast

@@ -1,7 +1,5 @@
 """Jobs: an algorithm with checked options, the forms of its result, and how it is run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The job of ``gds.knn``: its options, and the measure that each node property gets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

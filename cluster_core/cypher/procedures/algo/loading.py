@@ -1,7 +1,5 @@
 """Chooses where a subgraph is read from."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from cluster_core.columns.files.data_file import CacheFailed

@@ -1,7 +1,5 @@
 """The configuration map of an algorithm. Option names are those of Neo4j's Graph Data Science."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import Final, NamedTuple

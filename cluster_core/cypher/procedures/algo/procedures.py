@@ -1,7 +1,5 @@
 """The ``algo.*`` procedures. Each checks its options, loads a subgraph, and streams the results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final

@@ -5,8 +5,6 @@ way the nodes are numbered in the order of their ids, so results do not depend o
 the server, and the searches enter the read set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast
 

@@ -3,8 +3,6 @@
 To add one, write a function that checks its options and returns a job, and add a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ statement runs again if another transaction has changed it first, so ``retryAtte
 to do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """``apoc.create`` and ``db.create``: writes whose labels, types and keys are arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from math import isfinite

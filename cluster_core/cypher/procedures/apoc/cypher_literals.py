@@ -3,8 +3,6 @@
 Bytes and links have no literal, so they are calls of ``kotoba.bytes`` and ``kotoba.link``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

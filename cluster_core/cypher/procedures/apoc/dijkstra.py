@@ -4,8 +4,6 @@ As in Neo4j, a search for k paths continues from each node at most k times, and 
 node. A path without a numeric weight costs NaN, and comes after all others.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import aclosing, suppress
 from heapq import heappop, heappush

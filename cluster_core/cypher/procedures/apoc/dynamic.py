@@ -4,8 +4,6 @@ An inner statement runs on the caller's store, and so in its transaction, read s
 :meth:`Invocation.prepare` refuses one that needs more than the calling procedure has declared.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator

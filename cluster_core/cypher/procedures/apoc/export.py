@@ -1,7 +1,5 @@
 """``apoc.export``: writes a result or a graph to a file or into its own result."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing

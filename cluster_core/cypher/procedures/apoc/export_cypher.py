@@ -4,8 +4,6 @@ A relationship finds its ends by the properties of a uniqueness constraint. A no
 key gets a temporary label and id, which the clean-up removes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The CSV and JSON of ``apoc.export``. A format turns rows and elements into text."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections import Counter

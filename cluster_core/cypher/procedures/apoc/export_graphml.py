@@ -1,7 +1,5 @@
 """The GraphML of ``apoc.export.graphml``, in APOC's dialect or those for Gephi and TinkerPop."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import groupby, product

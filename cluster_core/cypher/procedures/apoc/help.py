@@ -1,7 +1,5 @@
 """``apoc.help``, which lists APOC's names. Programs also call it to detect APOC."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 

@@ -4,8 +4,6 @@ The decoder finds the members of an array or object much faster than it builds t
 are then parsed in runs, and large ones are divided again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Final

@@ -3,8 +3,6 @@
 Only brackets, strings and comments are recognized here. Each piece then goes to the parser.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

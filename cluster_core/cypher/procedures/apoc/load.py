@@ -1,7 +1,5 @@
 """``apoc.load``: streams JSON from the files and URLs that ``LOAD CSV`` may read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

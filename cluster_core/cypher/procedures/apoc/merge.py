@@ -1,7 +1,5 @@
 """``apoc.merge``: ``MERGE`` of a node or a relationship whose labels or type are arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """``apoc.meta``: the schema and the counts of the graph, in APOC's formats."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import aclosing
 from functools import partial

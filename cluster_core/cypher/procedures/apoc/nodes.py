@@ -3,8 +3,6 @@
 All read through the store, which applies the read policy and the transaction's own writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from functools import partial

@@ -4,8 +4,6 @@ Commas make a filter a sequence, which repeats along the path. So every decision
 node and its depth.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from itertools import chain

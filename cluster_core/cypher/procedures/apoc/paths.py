@@ -4,8 +4,6 @@ A breadth-first search for nodes runs on the column cache if it can. It visits t
 order as on the store, so a ``limit`` always keeps the same ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing
 from functools import partial

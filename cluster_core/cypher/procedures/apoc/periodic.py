@@ -6,8 +6,6 @@ snapshot; a batch that fails is counted in the result, and the others continue. 
 one statement until it returns 0 or fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Sequence

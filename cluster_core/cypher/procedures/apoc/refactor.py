@@ -1,7 +1,5 @@
 """``apoc.refactor.mergeNodes``: combines nodes, with their relationships, into the first."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from contextlib import aclosing
 from functools import partial

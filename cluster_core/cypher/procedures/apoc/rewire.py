@@ -3,8 +3,6 @@
 The type and the ends of a relationship are fixed, so a changed one is replaced by a copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from functools import partial

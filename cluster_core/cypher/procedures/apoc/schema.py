@@ -1,7 +1,5 @@
 """``apoc.schema``: lists, tests and asserts indexes and constraints, and the values of a key."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from contextlib import aclosing
 from functools import partial

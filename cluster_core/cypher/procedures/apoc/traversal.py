@@ -5,8 +5,6 @@ by the filters; one that may be continued waits for its relationships to be read
 until the consumer has taken the branches that are known already.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator, Collection, Hashable, Iterator, Mapping
 from contextlib import aclosing

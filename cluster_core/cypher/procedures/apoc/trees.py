@@ -5,8 +5,6 @@ the paths, and continues at the latest map of a node. ``toJsonTree`` follows the
 relationships, and continues at the first one.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """``apoc.ttl``: marks nodes for an expiry policy on ``:TTL(ttl)``. A mark alone deletes nothing."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``apoc.meta``: the properties of each set of labels, and of each kind of relationship."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``apoc.util``: procedures that pause a statement, or fail it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

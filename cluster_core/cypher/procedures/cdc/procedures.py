@@ -4,8 +4,6 @@ An identifier is a hash of the database's id and a position, in hexadecimal digi
 Identifiers of one database therefore sort like their changes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Selectors of ``db.cdc.query``: each is a map of conditions that an event must all satisfy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Cypher projection: the aggregating function ``gds.graph.project`` builds a graph from rows."""
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Conventions of GDS calls: the options without effect, one row of named columns, and estimates."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 

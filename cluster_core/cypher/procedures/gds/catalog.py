@@ -9,8 +9,6 @@ first removes the graphs, properties and types that it has added, unless their g
 another way since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The procedures on the properties, labels and relationships of a named graph."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The procedures on whole graphs: ``gds.graph.project``, ``list``, ``exists`` and ``drop``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The procedures that describe the library, and the functions that have to wait."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error

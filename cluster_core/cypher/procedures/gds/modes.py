@@ -4,8 +4,6 @@ An algorithm's result has a *form*: values by node, pairs of nodes, paths, visit
 form knows how to stream, write and mutate its results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass

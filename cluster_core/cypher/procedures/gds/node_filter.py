@@ -1,7 +1,5 @@
 """Node filters: the Cypher predicates on ``n`` that GDS allows, evaluated on a named graph."""
 
-from __future__ import annotations
-
 from functools import reduce
 from typing import Final
 

@@ -3,8 +3,6 @@
 A projected relationship need not be stored, so a path consists of virtual ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from functools import partial

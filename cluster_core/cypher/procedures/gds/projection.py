@@ -1,7 +1,5 @@
 """Native projection: reads the given labels, types and properties into a graph."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from functools import partial

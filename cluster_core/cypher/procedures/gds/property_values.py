@@ -1,7 +1,5 @@
 """Collects the values of node properties during a projection, and infers their types."""
 
-from __future__ import annotations
-
 from array import array
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ They are dynamic Cypher of a procedure that only reads, so they cannot write, an
 transaction, database and privileges. Their rows go to the aggregate of ``aggregation.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final

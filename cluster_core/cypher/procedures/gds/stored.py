@@ -1,7 +1,5 @@
 """Write-back: finds the stored nodes of a named graph, and writes results to the database."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice

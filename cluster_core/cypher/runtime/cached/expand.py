@@ -1,7 +1,5 @@
 """Single-hop operators on the column cache: expand, expand-into, degree, and relationship ends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ parts are asked for only when their rows are needed. The coordinator runs a piec
 the properties, if no server can or if it remains too large.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ statement whose cache fails starts again on the store, and would commit its firs
 A statement with both ``LOAD CSV`` and ``IN TRANSACTIONS`` never reads the cache.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, cast
 

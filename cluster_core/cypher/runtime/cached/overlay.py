@@ -5,8 +5,6 @@ output until the cache has been read. If that fails, the same clauses run on the
 around them are eager and the result is not streamed, so these rows would be held anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass

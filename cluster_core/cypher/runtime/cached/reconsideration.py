@@ -5,8 +5,6 @@ whenever its reads have grown by some factor, and waits in proportion to them. W
 restart is thus at most a constant factor of what the store would have cost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

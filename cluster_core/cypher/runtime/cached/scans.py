@@ -6,8 +6,6 @@ so that a point read never waits for a whole column to be decoded. After a few s
 cache builds the value index in the background.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Rows are searched in groups, which grow while their searches are small. A group 
 much memory starts again with fewer rows.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Cached store: serves adjacency and node records from the cache to the operators on objects."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Iterable
 from operator import attrgetter
 from typing import Any, Concatenate, Final, cast

@@ -1,7 +1,5 @@
 """Variable-length expansion on the column cache: trails, and breadth-first reachability."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ would have skipped it, the run is merely declined. It would also widen a read se
 reads such a conditional expression is left to its vectorized evaluator.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final
 

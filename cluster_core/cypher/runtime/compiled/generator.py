@@ -7,8 +7,6 @@ A transaction that may write gets a function of its own, which reads the entitie
 lists that the operators read, and no others. Only ``_TRACKABLE`` operators are compiled for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 

@@ -3,8 +3,6 @@
 Entities are arrays of their numbers, with 0 for null. Other columns are lists of values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, cast

@@ -5,8 +5,6 @@ read takes them. A projected property cannot fail, so it is read only where it i
 usually after the top-k.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 

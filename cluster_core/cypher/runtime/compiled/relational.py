@@ -1,7 +1,5 @@
 """Selection, grouping and top-k for compiled reads, on short lists of values."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from itertools import compress
 from operator import eq, ge, gt, le, lt, ne

@@ -11,8 +11,6 @@ async def read(reader):
     return v3
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any, Final, LiteralString, NamedTuple, NewType

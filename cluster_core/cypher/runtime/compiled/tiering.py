@@ -4,8 +4,6 @@ Runs are counted for each generation of the column cache. The servers of one pro
 plans, and a simulation must not depend on those that ran before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the short lists that a property column keeps, as a list vector."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the strings that a property column keeps outside its dictionary, as a text vector."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Closure compilation: turns an expression without loops or subqueries into a row function."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 

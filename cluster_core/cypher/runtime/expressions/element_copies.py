@@ -1,7 +1,5 @@
 """Evaluators that copy an element, and tell whether a read may use the copy (``lazy_calls.py``)."""
 
-from __future__ import annotations
-
 from copy import copy
 from dataclasses import dataclass
 

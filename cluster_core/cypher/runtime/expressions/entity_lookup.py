@@ -4,8 +4,6 @@ The cache has the properties of a relationship, but not its CID and timestamps. 
 load one, only serve the expressions that read its properties.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array

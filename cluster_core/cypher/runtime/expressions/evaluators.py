@@ -7,8 +7,6 @@ An evaluator is written either for rows or for vectors, and gets the other metho
 ``vectorized.py`` has the evaluators that apply array kernels.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """List builder: collects items into one list per row, with size limits and memory accounting."""
 
-from __future__ import annotations
-
 from typing import Self
 
 import numpy as np

@@ -7,8 +7,6 @@ on. Either way a body sees exactly the items that a loop for each row would give
 These batches are stored by column, unless the input is a few short lists of Python objects.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing

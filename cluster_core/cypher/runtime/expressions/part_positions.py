@@ -1,7 +1,5 @@
 """The positions of the items of a list that consists of parts (``logical/list_parts.py``)."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass

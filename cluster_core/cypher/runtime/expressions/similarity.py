@@ -1,7 +1,5 @@
 """Vectorized ``vector.similarity.*``: scores a cached property of many rows against one vector."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Vectorized evaluators: each computes one node of an expression tree for a whole batch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass

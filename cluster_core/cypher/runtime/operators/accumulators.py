@@ -6,8 +6,6 @@ keeps typed vectors. All other values go to the aggregate's accumulator for thei
 result does not depend on the vectors.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from functools import partial

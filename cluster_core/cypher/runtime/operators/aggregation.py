@@ -1,7 +1,5 @@
 """Hash aggregation: the operator that groups rows and computes aggregates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple

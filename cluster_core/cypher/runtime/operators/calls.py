@@ -4,8 +4,6 @@ If the order of the input matters and the output exceeds the buffer, an outer jo
 fewer input rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

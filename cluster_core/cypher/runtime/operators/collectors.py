@@ -1,7 +1,5 @@
 """The state of an aggregate that runs like a procedure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

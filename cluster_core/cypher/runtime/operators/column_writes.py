@@ -6,8 +6,6 @@ then takes the rows one by one, which also names the row that fails. Both ways l
 elements, so each clause and each batch may choose for itself.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from operator import itemgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Deduplicate operator: drops duplicate rows that a later operator would ignore anyway."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from types import NoneType

@@ -1,7 +1,5 @@
 """Expand operators: single-hop expansion, its counting variants, and path construction."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Hop specifications and adjacency reads, shared by all expand operators."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Sort keys from the ids of nodes and relationships. They read no property and make no object."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final, NamedTuple

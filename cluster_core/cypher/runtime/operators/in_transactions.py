@@ -8,8 +8,6 @@ Concurrent batches form a sliding window that advances when its oldest batch end
 rows in order, and a batch that loses every conflict eventually runs alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import closing

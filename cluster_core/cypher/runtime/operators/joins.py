@@ -5,8 +5,6 @@ therefore holds only the hashes of its keys. They raise no error of an expressio
 for remains a candidate, and the filter raises the error if the rest of the pattern matches.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The operator of ``LOAD CSV``: streams the rows of a file for each input row."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final

@@ -9,8 +9,6 @@ A table holds references to elements that the transaction keeps and has paid for
 counted against the statement's memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

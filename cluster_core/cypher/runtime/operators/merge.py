@@ -1,7 +1,5 @@
 """``MERGE`` operators. Each row sees what earlier rows have created and set."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass

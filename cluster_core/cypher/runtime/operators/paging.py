@@ -17,8 +17,6 @@ pages give up after about 10,000 surplus matches, plus five for each element tha
 That still orders the paths of a hierarchy or a hub, which has one for each of its elements.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The operators of ``CALL`` for a procedure: they check its arguments and stream its records."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Ranks of many strings or temporal values, which Arrow and numpy sort without Python objects."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Relational operators: filter, project, unwind, distinct and limit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Scan and seek operators: the access paths at which a pattern starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field

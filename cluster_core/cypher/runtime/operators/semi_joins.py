@@ -1,7 +1,5 @@
 """Semi-joins: operators that need only one match of a subquery for each row or node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass

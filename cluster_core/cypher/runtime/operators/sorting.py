@@ -8,8 +8,6 @@ The rows stay in *blocks* of about one batch, and each output batch is gathered 
 on the event loop therefore handles all rows.
 """
 
-from __future__ import annotations
-
 import operator
 from array import array
 from collections.abc import AsyncGenerator, Iterator, Sequence

@@ -4,8 +4,6 @@ Each is eager: it consumes all of its input, and makes all of its changes before
 sees a row.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import repeat
 from operator import itemgetter

@@ -4,8 +4,6 @@ A removal counts only if the name is present. Writes arrive clause by clause, so
 row supersedes can add a removal, or make another one pointless.
 """
 
-from __future__ import annotations
-
 from bisect import bisect, insort
 from collections.abc import Iterable, Mapping
 from operator import itemgetter

@@ -6,8 +6,6 @@ row has stamped it: row by row, its own write would have come first. Among tied 
 clause wins, in whatever order they arrive. The counters include the writes that were left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias

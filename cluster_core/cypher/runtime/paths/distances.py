@@ -3,8 +3,6 @@
 They ignore the pattern's conditions and the order of its links, so no match is shorter.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -10,8 +10,6 @@ can complete it without its relationships, and waits in a heap with the length o
 trails is NP-hard for some patterns, and only such cases take exponential time.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -208,7 +206,7 @@ class _Completion(NamedTuple):
     choices: list[int]
 
 
-_Choices: TypeAlias = "tuple[int, _Choices] | None"
+type _Choices = tuple[int, _Choices] | None
 
 
 class ShortestTrails:

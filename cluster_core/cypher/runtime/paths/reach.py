@@ -10,8 +10,6 @@ could use the same relationships, or if a repetition is longer than one relation
 ones of different types.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Repeat operator: matches a quantified path pattern by running its body again and again."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Path selector operator: keeps the shortest matches of a pattern for each pair of end nodes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, closing

@@ -8,8 +8,6 @@ stay bidirectional, and many pairs with one end become one search.
 As in Neo4j, a shortest path may use the relationships of the other patterns of its ``MATCH``.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections import Counter
 from collections.abc import AsyncGenerator, Iterable, Iterator

@@ -3,8 +3,6 @@
 A *trail* may revisit a node, but never repeats a relationship.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field

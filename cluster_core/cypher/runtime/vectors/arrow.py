@@ -5,8 +5,6 @@ many strings. Arrays are built from buffers and read as buffers, because pyarrow
 Python and to numpy would import pandas too. They contain no nulls: vectors keep their own masks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Entity vectors: nodes and relationships, by their numbers in the column cache."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Collection
 from typing import Final

@@ -1,7 +1,5 @@
 """Flat vectors: constants, Python objects, numbers and dictionary-encoded strings."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from itertools import chain

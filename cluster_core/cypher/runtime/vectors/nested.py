@@ -1,7 +1,5 @@
 """Nested vectors: lists, maps and paths, whose contents are in child vectors of any type."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import repeat
 from math import inf

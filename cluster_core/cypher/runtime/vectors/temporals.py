@@ -1,7 +1,5 @@
 """Temporal vectors: dates, times and durations as one integer array for each field."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import repeat
 from operator import attrgetter, is_

@@ -5,8 +5,6 @@ UTF-8 sorts by code point, as Cypher does. A string with a lone surrogate has no
 never in such a vector. Whoever makes one loads Arrow first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

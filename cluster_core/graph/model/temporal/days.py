@@ -4,8 +4,6 @@ The standard library supports only the years 1 to 9999. The calendar repeats eve
 including weekdays, so any other year is mapped to an equivalent one in that range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date
 from typing import Final

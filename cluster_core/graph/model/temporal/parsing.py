@@ -3,13 +3,11 @@
 Invalid text raises ValueError with a message meant for the user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import cache
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from cluster_core.graph.model.temporal.days import (
     days_of,
@@ -45,7 +43,7 @@ __all__ = [
     "nanos_of",
 ]
 
-Amount: TypeAlias = "int | Fraction"
+type Amount = int | Fraction
 
 _DATE: Final = r"""
     (?P<year> \d{4} | [+-]\d{1,9}(?![\dWQ]) )

@@ -6,8 +6,6 @@ means the same instant on every server, whatever its time zone data. Like ``Link
 classes so that msgspec encodes them as extension types.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, Final
 
 from cluster_core.graph.model.temporal.days import DAYS_MAX, DAYS_MIN, YEAR_MAX, civil

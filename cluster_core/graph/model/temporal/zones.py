@@ -4,8 +4,6 @@ The rules come from the ``tzdata`` package, never from the system, so that serve
 version agree. Invalid input raises ValueError.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cache

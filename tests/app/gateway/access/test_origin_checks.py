@@ -1,7 +1,5 @@
 """Tests the Host and Origin checks that protect a server from foreign web pages."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from hashlib import sha256

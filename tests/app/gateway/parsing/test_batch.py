@@ -1,7 +1,5 @@
 """Tests the batch endpoint and the parsing of batch and transaction bodies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from itertools import pairwise

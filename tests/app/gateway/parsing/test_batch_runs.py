@@ -1,7 +1,5 @@
 """Tests the parsing of long batches in runs, whose boundaries are guessed."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Tests that the parser of edge batches agrees with the general one, or declines."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

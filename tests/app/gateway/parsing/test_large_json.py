@@ -1,7 +1,5 @@
 """Tests the incremental JSON parser against ``json``, with windows of a few bytes."""
 
-from __future__ import annotations
-
 import json
 import random
 

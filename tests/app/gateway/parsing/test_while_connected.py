@@ -1,7 +1,5 @@
 """Tests that a read is cancelled when its client disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that rows encoded in chunks equal rows encoded value by value, in JSON and PackStream."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

@@ -1,7 +1,5 @@
 """Reads a file as ``kotoba import`` would, without a server."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that the CSV of ``apoc.export`` reads back."""
 
-from __future__ import annotations
-
 from cluster_core.common.config import ClusterConfig
 from tests.app.importer.formats.reading import properties
 from tests.cluster_core.cypher.town import rows_of, value_of

@@ -1,7 +1,5 @@
 """Tests of the JSON that Neo4j Browser exports."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

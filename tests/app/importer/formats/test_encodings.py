@@ -1,7 +1,5 @@
 """Tests of the choice of a code page. The expected readings are model-labelled."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.files.errors import Unreadable

@@ -1,7 +1,5 @@
 """Tests of node-link ids, edge lists, Matrix Market, and files with unknown suffixes."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Tests of the GraphML reader."""
 
-from __future__ import annotations
-
 import gzip
 import math
 

@@ -1,7 +1,5 @@
 """Tests of JSON arrays, the node-link form and APOC's exports."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import math

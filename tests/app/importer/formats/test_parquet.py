@@ -1,7 +1,5 @@
 """Tests of the Parquet and Arrow IPC readers."""
 
-from __future__ import annotations
-
 import gzip
 import math
 from decimal import Decimal

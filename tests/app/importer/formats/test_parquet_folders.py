@@ -1,7 +1,5 @@
 """Tests of Parquet datasets, and of globs over folders."""
 
-from __future__ import annotations
-
 import math
 
 import pyarrow as pa

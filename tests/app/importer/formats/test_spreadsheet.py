@@ -1,7 +1,5 @@
 """Tests of the workbook reader."""
 
-from __future__ import annotations
-
 import struct
 import zipfile
 

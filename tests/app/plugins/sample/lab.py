@@ -1,7 +1,5 @@
 """A plugin for tests. They find a line by its comment."""
 
-from __future__ import annotations
-
 import ctypes
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Tests of the event bus: filters, catch-up and slow subscribers."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

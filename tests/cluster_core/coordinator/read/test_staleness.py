@@ -1,7 +1,5 @@
 """Tests of bounded staleness: no snapshot is reported younger than it is."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.hlc import HybridClock

@@ -1,7 +1,5 @@
 """Test statements written as functions of a store, independent of the planner."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any

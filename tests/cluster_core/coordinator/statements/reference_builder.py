@@ -1,7 +1,5 @@
 """The oracle of ``WriteSetBuilder``: it takes one entity at a time, and parses each block."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final

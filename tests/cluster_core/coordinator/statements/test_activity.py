@@ -1,7 +1,5 @@
 """Tests of listing and terminating transactions on one server, and of the slow statement log."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

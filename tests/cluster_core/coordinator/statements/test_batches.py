@@ -1,7 +1,5 @@
 """Tests of ``CALL { … } IN TRANSACTIONS``: streaming, error handling and concurrency."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

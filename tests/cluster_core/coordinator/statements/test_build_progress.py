@@ -1,7 +1,5 @@
 """Tests of the time left for index builds."""
 
-from __future__ import annotations
-
 from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
 from cluster_core.cypher.store import Index
 

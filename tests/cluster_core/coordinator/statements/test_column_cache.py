@@ -1,7 +1,5 @@
 """Tests of what the column cache builds, and of when statements wait for it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 ``KOTOBA_DIFFERENTIAL_SEEDS=100`` runs more seeds.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from contextlib import contextmanager

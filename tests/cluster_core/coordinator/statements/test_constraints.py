@@ -1,7 +1,5 @@
 """Tests of existence, type and key constraints, and of unique relationships, on one server."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig

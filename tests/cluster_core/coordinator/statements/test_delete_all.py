@@ -1,7 +1,5 @@
 """Tests of bulk delete under concurrent writes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
 

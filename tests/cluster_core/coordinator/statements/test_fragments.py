@@ -1,7 +1,5 @@
 """Tests of fragments on a simulated cluster that has more servers than replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tests of large Cypher transactions, with low limits: segments, hubs, memory and refusals."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Tests of notifications on one server: what is reported, what never is, and what it costs."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

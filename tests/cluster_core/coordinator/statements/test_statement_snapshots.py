@@ -4,8 +4,6 @@ Without a rival, read committed must give what serializable gives, even if each 
 writes is undone once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Tests of the statement statistics and the index advice on one server."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import tracemalloc

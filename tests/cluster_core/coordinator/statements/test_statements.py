@@ -1,7 +1,5 @@
 """Tests of statements on one server: commits, idempotency keys, transactions and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

@@ -1,7 +1,5 @@
 """Tests that sampled planner statistics are close to the true counts."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

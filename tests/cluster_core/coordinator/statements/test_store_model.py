@@ -1,7 +1,5 @@
 """Model test of read-your-writes: a statement sees its changes as the next one will."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

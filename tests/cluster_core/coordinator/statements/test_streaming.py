@@ -1,7 +1,5 @@
 """Tests of streamed results on one server: parts, failures, time limits and transactions."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Differential tests of write sets: they must write and lock what the operations would."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of merges and other keyed operations, on a single server."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Model test: a transaction with merges has the effect of its operations in sequence."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the placement of new vertices that have no Idempotency-Key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator

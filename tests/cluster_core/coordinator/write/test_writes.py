@@ -1,7 +1,5 @@
 """Tests of the write path's entry point, on a single server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of the binder: semantic errors are raised before execution, with their position."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import LimitConfig

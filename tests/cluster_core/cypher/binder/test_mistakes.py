@@ -1,7 +1,5 @@
 """Tests of the notifications about mistakes. tests/oracle asks Neo4j about the same statements."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

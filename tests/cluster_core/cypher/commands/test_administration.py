@@ -1,7 +1,5 @@
 """Tests the commands on users, roles and privileges, and the privileges of statements."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests ``SHOW DATABASES``, ``SHOW CURRENT USER`` and ``apoc.util.sleep``."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

@@ -1,7 +1,5 @@
 """APOC's dates. Expected values are model-labelled from the documentation of Java and APOC."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

@@ -1,7 +1,5 @@
 """Tests of the APOC functions, and of the regular expression search behind some of them."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

@@ -1,7 +1,5 @@
 """Tests of operators and functions: each returns a bounded value or raises a Cypher error."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """``vector.similarity.*`` gives the same results on the column cache as row by row."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 

@@ -1,7 +1,5 @@
 """Random chains of clauses, on a graph with nulls, mixed types and values that raise."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 from unittest.mock import patch

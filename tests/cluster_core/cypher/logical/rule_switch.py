@@ -1,7 +1,5 @@
 """Switches rewrite rules off, for the servers in this process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Tests of what a row sees after a procedure that writes."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

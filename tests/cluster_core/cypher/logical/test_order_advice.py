@@ -1,7 +1,5 @@
 """Tests of the notification about two clauses whose result depends on the order of rows."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

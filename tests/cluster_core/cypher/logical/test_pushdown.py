@@ -1,7 +1,5 @@
 """Tests that pushdown and late projection save rows, and change no answer, order or error."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

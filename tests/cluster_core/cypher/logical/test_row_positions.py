@@ -1,7 +1,5 @@
 """Lists, sorts, walks and procedures order the rows of a write group; unsorted matches tie."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from random import Random
 

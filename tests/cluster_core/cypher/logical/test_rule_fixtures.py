@@ -4,8 +4,6 @@ Blank lines separate the cases. To add one, write a ``//`` comment and a stateme
 ``python -m tests.cluster_core.cypher.logical.test_rule_fixtures``, and read the diff.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

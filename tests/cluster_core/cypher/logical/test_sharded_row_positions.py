@@ -1,7 +1,5 @@
 """Rows keep their positions when shards compute them, on three simulated servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

@@ -1,7 +1,5 @@
 """Tests of the clauses of Cypher 25. The expected rows are those of Neo4j 2026.08."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

@@ -1,7 +1,5 @@
 """Tests of the expressions, clauses and statement prefixes that Cypher 5 adds to openCypher."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

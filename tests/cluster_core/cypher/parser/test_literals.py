@@ -1,7 +1,5 @@
 """Tests of auto-parameterization. A shared plan must behave like one for the text alone."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

@@ -1,7 +1,5 @@
 """Tests of the parser: equivalent texts give equal trees, and errors have the right position."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.cypher.errors import CypherError

@@ -1,7 +1,5 @@
 """Tests the choice between the value index and the store's index for ``ORDER BY … LIMIT``."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

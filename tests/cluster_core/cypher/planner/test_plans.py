@@ -1,7 +1,5 @@
 """Tests of the planner: access paths, join order, and work that a plan omits."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that spatial predicates use an index, and that its range has all their matches."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a plan outlives its samples, but no change of an index and no large change of data."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of semi-joins, shared subqueries and early reduction: the same answers from fewer rows."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from math import inf
 from random import Random

@@ -1,7 +1,5 @@
 """Tests of the ``algo.*`` procedures: what they read, their options, and their limits."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of when the ``algo.*`` procedures reuse a subgraph that the column cache has kept."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

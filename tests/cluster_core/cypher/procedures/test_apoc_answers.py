@@ -1,7 +1,5 @@
 """APOC's hashes, aggregates and node functions, against the answers in ``apoc_answers.txt``."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """APOC's locks, atomics and dynamic Cypher lose no update when three servers run them at once."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Dynamic Cypher has its caller's transaction, limits and privileges. So have locks and atomics."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """``apoc.load`` and ``apoc.export``: formats, and the folders that an operator allows."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

@@ -1,7 +1,5 @@
 """``apoc.export.cypher`` and ``apoc.export.graphml``: what they write loads back as it was."""
 
-from __future__ import annotations
-
 import networkx
 import pytest
 import pytest_asyncio

@@ -1,7 +1,5 @@
 """Programs enforce access rules with ``apoc.util.validate``, so no plan may avoid a call."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

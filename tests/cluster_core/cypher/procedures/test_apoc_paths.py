@@ -1,7 +1,5 @@
 """APOC's path expanders, Dijkstra and trees, model-labelled from the source of APOC 5.26."""
 
-from __future__ import annotations
-
 import math
 from itertools import islice
 from random import Random

@@ -1,7 +1,5 @@
 """Options and edge cases of the APOC procedures, model-labelled from the source of APOC 5.26."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

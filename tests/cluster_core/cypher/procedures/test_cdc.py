@@ -1,7 +1,5 @@
 """Tests of ``db.cdc.*`` on one server: events, identifiers, selectors and the database option."""
 
-from __future__ import annotations
-
 from functools import cache
 
 import pytest

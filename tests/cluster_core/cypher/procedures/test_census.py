@@ -1,7 +1,5 @@
 """Differential test: the schema procedures on the column cache, and on the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.columns.files.data_file import NoRoom

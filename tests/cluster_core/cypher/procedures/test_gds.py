@@ -1,7 +1,5 @@
 """Tests of the ``gds.*`` procedures on one server: projections, modes, the catalog and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import closing

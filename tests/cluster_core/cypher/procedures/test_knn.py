@@ -1,7 +1,5 @@
 """Tests of ``gds.knn`` on one server, against a model and beside other features."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of the procedures that read, and of streaming, memory and access for all procedures."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import contextmanager
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests of the APOC procedures that write."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

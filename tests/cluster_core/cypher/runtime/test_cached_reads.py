@@ -1,7 +1,5 @@
 """Tests of reads through the column cache: what they touch, and values that change type."""
 
-from __future__ import annotations
-
 import pytest
 import pytest_asyncio
 

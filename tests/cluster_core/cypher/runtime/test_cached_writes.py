@@ -1,7 +1,5 @@
 """Tests of statements that read the column cache and write."""
 
-from __future__ import annotations
-
 from itertools import repeat
 from random import Random
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Tests of compiled reads: they answer as the operators do, and decline whatever else."""
 
-from __future__ import annotations
-
 import os
 from random import Random
 

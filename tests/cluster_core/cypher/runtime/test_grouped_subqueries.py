@@ -1,7 +1,5 @@
 """Tests of subqueries that sort, limit or aggregate for many input rows in one pipeline."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that each array kernel gives exactly the result of the scalar operator, or declines."""
 
-from __future__ import annotations
-
 import math
 from itertools import permutations, product
 

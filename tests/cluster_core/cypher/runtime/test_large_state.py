@@ -1,7 +1,5 @@
 """Tests that operators with a large state account for its memory, and work on it in short steps."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

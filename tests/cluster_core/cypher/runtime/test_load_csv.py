@@ -1,7 +1,5 @@
 """Tests of the ``LOAD CSV`` clause and its functions, on files in a temporary folder."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig, ImportConfig, LimitConfig

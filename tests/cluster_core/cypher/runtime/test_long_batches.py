@@ -1,7 +1,5 @@
 """Tests that long batches of vectors keep the order of rows, and stay within the memory limit."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import threading

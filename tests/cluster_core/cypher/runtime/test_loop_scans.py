@@ -1,7 +1,5 @@
 """Tests that a call loop scans once, and that each row still sees the calls so far."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from random import Random
 

@@ -3,8 +3,6 @@
 ``KOTOBA_DIFFERENTIAL_SEEDS=1000`` runs more seeds.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -1,7 +1,5 @@
 """Among write clauses that no read separates, the last row wins. The values are Neo4j 5.26's."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the accounting for a large value that many rows share, on reads of the store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

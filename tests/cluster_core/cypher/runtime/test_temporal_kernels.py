@@ -1,7 +1,5 @@
 """Tests that each temporal kernel gives exactly the row-wise result, or declines."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 from itertools import pairwise, product
 from random import Random

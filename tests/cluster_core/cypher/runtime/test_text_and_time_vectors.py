@@ -1,7 +1,5 @@
 """Differential test: statements on text and temporal vectors, against the row-wise engine."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from itertools import repeat

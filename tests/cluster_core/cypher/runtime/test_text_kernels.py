@@ -1,7 +1,5 @@
 """Tests that each text kernel gives exactly the row-wise result or declines, within its bounds."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from random import Random

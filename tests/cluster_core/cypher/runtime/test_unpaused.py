@@ -1,7 +1,5 @@
 """Tests that the work of one expression, which cannot yield, is charged before it is done."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

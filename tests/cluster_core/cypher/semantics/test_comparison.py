@@ -1,7 +1,5 @@
 """Tests that equality, comparability, equivalence and orderability are consistent."""
 
-from __future__ import annotations
-
 import itertools
 import math
 

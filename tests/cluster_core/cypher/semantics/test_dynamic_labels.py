@@ -1,7 +1,5 @@
 """Tests of labels, types and property keys that come from expressions."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.config import ClusterConfig

@@ -1,7 +1,5 @@
 """Tests of ``id()`` as the CID and as an integer, and of lookups by id."""
 
-from __future__ import annotations
-
 import math
 import random
 

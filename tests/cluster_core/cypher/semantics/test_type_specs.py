@@ -1,7 +1,5 @@
 """Tests of the type grammar, of normalization, and of matching values against types."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

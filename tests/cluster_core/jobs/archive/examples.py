@@ -1,7 +1,5 @@
 """Example rows and backups for tests."""
 
-from __future__ import annotations
-
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import id_of
 from cluster_core.graph.model.blocks import (

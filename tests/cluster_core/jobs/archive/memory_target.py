@@ -1,7 +1,5 @@
 """In-memory backup target for tests and the simulator."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.errors import BackupDamaged, TargetFailed

@@ -1,7 +1,5 @@
 """Tests that validating a segment's blocks together gives the verdict on each alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.errors import BackupDamaged

@@ -1,7 +1,5 @@
 """Tests of backup chains: selection for a point in time, and expiry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

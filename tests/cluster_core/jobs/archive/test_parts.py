@@ -1,7 +1,5 @@
 """Tests of manifests with parts, and of the chains of each database."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

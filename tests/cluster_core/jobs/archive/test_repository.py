@@ -1,7 +1,5 @@
 """Tests of the backup repository, in memory and in a folder, and of the target allow-list."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of row and segment encoding: round trips, and rejection of invalid input."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

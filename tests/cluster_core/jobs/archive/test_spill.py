@@ -1,7 +1,5 @@
 """Tests of hash partitioning with a temporary file."""
 
-from __future__ import annotations
-
 import tempfile
 import tracemalloc
 from contextlib import closing

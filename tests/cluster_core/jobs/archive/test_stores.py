@@ -1,7 +1,5 @@
 """Tests of object store targets with valid and malformed settings, against a loopback stub."""
 
-from __future__ import annotations
-
 import os
 import threading
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests of backup verification for faults that file hashes cannot detect."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the reader of sorted runs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the scan of a full backup, against a model of the entities' histories."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from random import Random
 

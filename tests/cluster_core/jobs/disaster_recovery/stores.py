@@ -1,7 +1,5 @@
 """Test fixtures: the stores of stopped servers that bootstrapped a cluster together."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the meta group's initial state after a disaster recovery."""
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.catalog.schema.indexes import LAST_INDEX_STATE

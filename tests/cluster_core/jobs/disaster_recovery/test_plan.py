@@ -1,7 +1,5 @@
 """Tests of the disaster recovery planner."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

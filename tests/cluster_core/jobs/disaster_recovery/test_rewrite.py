@@ -1,7 +1,5 @@
 """Tests of applying a recovery plan to a survivor's store."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

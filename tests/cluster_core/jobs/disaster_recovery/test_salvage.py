@@ -1,8 +1,6 @@
 """A single server with a damaged file refuses to start, and ``recover`` makes a consistent graph of
 what is readable."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

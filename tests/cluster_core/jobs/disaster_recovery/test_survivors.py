@@ -1,7 +1,5 @@
 """Tests of choosing the surviving replica that continues a group."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the bound on bytes in flight."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.jobs.ingest.backpressure import ByteBudget

@@ -1,7 +1,5 @@
 """Tests of the external merge sort, with runs in any order and resumption at any key."""
 
-from __future__ import annotations
-
 import random
 from compression import zstd
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Tests of ingest encoding and counting: the vectorized and row-by-row paths must agree."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress

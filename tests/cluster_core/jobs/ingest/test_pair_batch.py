@@ -1,7 +1,5 @@
 """Tests of PairBatch against a plain list of pairs."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from itertools import groupby
 

@@ -1,7 +1,5 @@
 """Tests of the memory bound on a restore's segments."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cluster_core.common.resources.memory import MemoryBudget

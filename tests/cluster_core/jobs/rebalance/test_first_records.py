@@ -1,7 +1,5 @@
 """Tests of local replica records: a store has exactly the replicas recorded in it."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Tests of the estimate of remaining rebalancing time."""
 
-from __future__ import annotations
-
 from cluster_core.jobs.rebalance.progress import COPIES_MAX, COPIES_MIN, REST_S, MoveRate
 
 

@@ -1,7 +1,5 @@
 """Tests of the snapshot transfer messages."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests of snapshot admission. Whole transfers are tested in ``tests/simulation``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Tests of snapshot chunking. Whole transfers are tested in ``tests/simulation``."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

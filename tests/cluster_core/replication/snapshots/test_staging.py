@@ -1,7 +1,5 @@
 """Tests of snapshot staging and installation."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import closing, suppress

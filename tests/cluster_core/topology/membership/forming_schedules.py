@@ -1,7 +1,5 @@
 """Random bootstrap schedules: lost and late responses, crashes, wiped disks, changed peers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

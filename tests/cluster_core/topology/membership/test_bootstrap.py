@@ -1,7 +1,5 @@
 """Tests of cluster bootstrap and of its reports of misconfiguration."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of the failure detector's timeouts for suspicion, failure and recovery."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

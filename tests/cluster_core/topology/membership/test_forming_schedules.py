@@ -4,8 +4,6 @@ Whatever happens, no store is ever in two founded clusters; and once it stops ha
 equal lists found one.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cluster_core.topology.membership.forming_schedules import World

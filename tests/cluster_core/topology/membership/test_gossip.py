@@ -1,7 +1,5 @@
 """Tests of SWIM gossip: members converge on which servers are alive."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Tests of the peer handshake, including that refusals reveal no ids."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

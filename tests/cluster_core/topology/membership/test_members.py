@@ -1,7 +1,5 @@
 """Tests of the member list: joining, leaving and reusing names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A model cluster for placement tests: members, partition tables and instant moves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import chain

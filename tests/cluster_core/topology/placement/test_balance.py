@@ -1,7 +1,5 @@
 """Tests of the replica balancer while members join and leave."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import ceil, floor
 

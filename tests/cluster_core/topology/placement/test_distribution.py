@@ -1,7 +1,5 @@
 """Tests of the distribution statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cluster_core.common.types import NodeId

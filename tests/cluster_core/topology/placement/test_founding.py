@@ -1,7 +1,5 @@
 """Tests of the placement of new databases, and of their spread when servers come and go."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of initial placement: a new cluster needs no rebalancing."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.topology.placement.initial import first_places

@@ -1,7 +1,5 @@
 """Tests of leader and replica balancing under zone constraints."""
 
-from __future__ import annotations
-
 from cluster_core.topology.placement.layout import Holder
 from cluster_core.topology.placement.table import with_voters
 from tests.cluster_core.topology.placement.paper_cluster import PaperCluster, named, zoned

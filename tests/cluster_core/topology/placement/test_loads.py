@@ -1,7 +1,5 @@
 """Tests of the search for hops that even out the load."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of placement when the servers of a machine form a zone (``--processes``)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Tests of choosing one, three or five voters for the meta group."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Tests of re-replication as members join, fall silent and leave."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.topology.placement.layout import Holder

@@ -1,7 +1,5 @@
 """Tests of consistent hashing with bounded loads: balance and stability."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Tests of the partition table and of the configuration changes that it leads to."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of zone and region constraints on voters."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.topology.placement.zones import Zone, Zones, is_within, most_in_one

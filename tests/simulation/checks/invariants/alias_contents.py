@@ -4,8 +4,6 @@ Whatever its consistency level, it has every write to the target that was acknow
 switch began. Each switch follows a write of a higher edition to the new target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 __all__ = ["AliasContents"]

@@ -4,8 +4,6 @@ A lookup never returns an earlier target than one that a command or lookup had r
 began. The alias moves through its targets in alphabetical order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 __all__ = ["AliasOrder"]

@@ -5,8 +5,6 @@ by any path, and no leadership changes. Every other server refuses at once, with
 that nothing was executed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Invariant: the record cache agrees with the store at every timestamp that it serves."""
 
-from __future__ import annotations
-
 from cluster_core.common.types import ID_BYTES
 from cluster_core.storage import keys
 from cluster_core.storage.cache import _NEVER, _CacheEntry, span_of

@@ -1,7 +1,5 @@
 """Invariant: hybrid logical clocks stay near true time, even if one wall clock is an hour ahead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -3,8 +3,6 @@
 A crash may only forget merged timestamps that the durable ceiling did not yet cover.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId, Timestamp
 from tests.simulation.checks.invariants.view import ReplicaView, command_of
 

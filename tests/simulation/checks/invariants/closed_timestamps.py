@@ -4,8 +4,6 @@ The check covers the newest closed timestamps on every server, leader or not, an
 any replica applies. A restore is exempt: it does write there, but nothing before its end is read.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
 from cluster_core.graph.evaluation.parts import Change, decode_change
 from cluster_core.replication.closed_timestamps import Point

@@ -3,8 +3,6 @@
 Its rise leaves the compatibility level, and a recorded level never falls.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP
 from cluster_core.common.versioning.versions import COMPATIBILITY_LEVELS
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION

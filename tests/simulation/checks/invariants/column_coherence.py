@@ -5,8 +5,6 @@ by which the cache decides that a partition is complete. Adjacency, which the ca
 edge records, is compared with the stored OUT and IN entries.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Coroutine, Iterator
 from typing import Any, Final, NamedTuple

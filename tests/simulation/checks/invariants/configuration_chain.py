@@ -10,8 +10,6 @@ disaster recovery, a log starts with configurations of the previous cluster. The
 all below those of the new bootstrap, and they are skipped.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from cluster_core.common.types import META_GROUP, GroupId, ReplicaId

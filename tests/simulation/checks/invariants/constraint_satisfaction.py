@@ -6,8 +6,6 @@ Checked at quiescence, over the retained history since each constraint became RE
 - Under a uniqueness constraint on relationships, each edge is the owner of its key's entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -6,8 +6,6 @@
 - At quiescence, no store has a key of a dropped database, but for the record of its removal.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

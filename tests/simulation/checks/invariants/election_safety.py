@@ -1,7 +1,5 @@
 """Invariant: election safety. Each term has at most one leader (Raft, figure 3)."""
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId
 from cluster_core.raft import Role
 from tests.simulation.checks.invariants.view import ReplicaView

@@ -8,8 +8,6 @@ Checked on each replica at quiescence:
 - A BUILDING index has no wrong entries, and a GONE index has no entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Garbage collection visits no other key, so it would keep their dead versions forever.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import GroupId
 from cluster_core.replication import gc_journal

@@ -4,8 +4,6 @@ A leader's last entry at one check must still be there at the next, if it leads 
 matching covers the entries before it.
 """
 
-from __future__ import annotations
-
 from tests.simulation.checks.invariants.view import Life, ReplicaView
 
 __all__ = ["LeaderAppendOnly"]

@@ -3,8 +3,6 @@
 The leader of a term has every entry that was committed in an earlier term (Raft, figure 3).
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.state_machine_safety import StateMachineSafety
 from tests.simulation.checks.invariants.view import ReplicaView

@@ -4,8 +4,6 @@ Two logs that have an entry with the same index and term are identical up to tha
 is the induction step: such entries have the same bytes, and their predecessors have the same term.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.view import ReplicaView
 

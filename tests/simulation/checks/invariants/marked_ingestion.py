@@ -4,8 +4,6 @@ Ingestion bypasses the write-ahead log. A crash must not leave a part of the new
 the old one, without the marker that makes a restart finish the installation.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import msgspec

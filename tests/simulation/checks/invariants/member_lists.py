@@ -4,8 +4,6 @@ All servers agree on the list of each version, a store belongs to one member, an
 stays removed.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.invariants.view import ReplicaView

@@ -3,8 +3,6 @@
 A write is looked up by its change record, so only writes above the GC threshold are checked.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
 from cluster_core.graph.requests.operations import OperationResult

@@ -4,8 +4,6 @@ Each deletion is judged when a replica first shows it, by the simulator's true t
 policies that the schedule has set. It therefore applies to runs in which no client deletes.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from math import inf
 from typing import Final

@@ -3,8 +3,6 @@
 The server refreshes it only for groups that are marked as changed.
 """
 
-from __future__ import annotations
-
 from cluster_core.replication.replica_tables import _see
 from cluster_core.server.server import Server
 from tests.simulation.checks.invariants.view import ReplicaView

@@ -4,8 +4,6 @@ A recovered cluster numbers its replicas above all those of the lost one. A lowe
 belongs to a replica that no longer exists, and that would never vote or answer a request.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP
 from tests.simulation.checks.invariants.view import ReplicaView
 

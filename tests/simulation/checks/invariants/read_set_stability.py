@@ -5,8 +5,6 @@ and compared with the stores at quiescence. A predicate read applies to all part
 may have matched it in between, but neither in the snapshot nor just before the commit.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Invariant: a damaged store is quarantined only if other disks hold every entry it had applied."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from cluster_core.common.ports import DATA, RAFT

@@ -4,8 +4,6 @@ Each stored response has a deduplication entry that leads to it, and both have t
 A response without an entry would never be garbage-collected.
 """
 
-from __future__ import annotations
-
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record

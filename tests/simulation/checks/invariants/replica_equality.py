@@ -4,8 +4,6 @@ Below their common GC threshold, only the data that must be retained is compared
 replica collects garbage at its own pace.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId
 from tests.cluster_core.replication.retained import kept_pairs
 from tests.simulation.checks.invariants.view import ReplicaView

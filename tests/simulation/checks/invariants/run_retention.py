@@ -1,7 +1,5 @@
 """Invariant: a loading replica drops a sorted run only once its tables have all its pairs."""
 
-from __future__ import annotations
-
 from compression import zstd
 
 from cluster_core.common.ports import DATA, GATHERED

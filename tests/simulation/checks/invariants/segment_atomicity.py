@@ -3,8 +3,6 @@
 After a disaster recovery this holds only within each partition.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.replication.locking.segments import is_segment, transaction_of
 from tests.simulation.checks.invariants.view import ReplicaView, command_of

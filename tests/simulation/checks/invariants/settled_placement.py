@@ -3,8 +3,6 @@
 Every group has the wanted members, each on its server, and removed replicas leave no data on disk.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER

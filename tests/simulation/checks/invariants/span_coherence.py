@@ -1,7 +1,5 @@
 """Invariant: the newest version of every key in a dead span is a tombstone, not above ``since``."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from cluster_core.common.ports import Engine

@@ -3,8 +3,6 @@
 No two replicas apply different entries at the same index (Raft, figure 3).
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.view import Life, ReplicaView, term_of
 

@@ -9,8 +9,6 @@ Checked at quiescence:
 - Both ends of every edge exist.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import EntityId, GroupId
 from cluster_core.graph.model.records import EDGE, VERTEX, record_kind
 from cluster_core.replication.locking.segments import outcome_key

@@ -4,8 +4,6 @@ A report is compared with the newest configuration that any replica has applied.
 reporting server's own member list, because membership changes take time to reach it.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
 from cluster_core.server.health import ServerView, health_of, status_of
 from cluster_core.server.server import Server

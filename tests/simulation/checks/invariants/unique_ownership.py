@@ -8,8 +8,6 @@ Checked at quiescence on one replica of each partition:
 - Edge merges have created at most one edge from one vertex to another.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

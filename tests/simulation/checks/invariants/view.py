@@ -1,7 +1,5 @@
 """Read-only views of replicas, through which invariants inspect the servers' state directly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Protocol

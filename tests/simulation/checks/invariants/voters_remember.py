@@ -6,8 +6,6 @@
 - A removed replica never returns.
 """
 
-from __future__ import annotations
-
 from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
 from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain

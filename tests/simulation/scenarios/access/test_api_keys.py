@@ -1,7 +1,5 @@
 """Tests of API keys under faults: revoked keys are refused, and one admin key always remains."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

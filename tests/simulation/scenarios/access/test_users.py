@@ -1,7 +1,5 @@
 """Tests of users under faults: founding, revocation, and the last administrator."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tests of backups in a simulated cluster: fault schedules, random runs and admin requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial

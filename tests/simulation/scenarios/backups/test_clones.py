@@ -1,7 +1,5 @@
 """Tests of clones of live databases."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 

@@ -1,7 +1,5 @@
 """Tests of the backup, restore and bulk load of several databases."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of disaster recovery after the permanent loss of a majority."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests of record pages in a simulated cluster, where some servers have no replica."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Tests of the indexes, credentials and compatibility level that a restore brings back."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

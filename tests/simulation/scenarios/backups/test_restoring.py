@@ -1,7 +1,5 @@
 """Tests of restore and bulk load under faults and with invalid backups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of ``db.cdc.*`` on three servers: one identifier across servers, crashes and collection."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

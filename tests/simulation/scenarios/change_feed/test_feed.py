@@ -1,7 +1,5 @@
 """Tests that the change feed delivers every change exactly once and in order under faults."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

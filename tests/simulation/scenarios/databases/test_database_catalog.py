@@ -1,7 +1,5 @@
 """Tests of the database catalog's commands on a healthy cluster: results, refusals and limits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

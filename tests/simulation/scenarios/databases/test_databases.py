@@ -1,7 +1,5 @@
 """Tests of the life cycle of databases under faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import World, play

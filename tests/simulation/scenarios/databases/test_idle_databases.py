@@ -1,7 +1,5 @@
 """Tests that an idle database costs no periodic work, and no message to a server without it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

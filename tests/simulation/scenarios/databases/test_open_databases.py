@@ -1,7 +1,5 @@
 """Tests of what a server does for each of its databases: opening, upkeep, budgets and closing."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

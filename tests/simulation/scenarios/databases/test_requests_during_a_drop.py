@@ -1,7 +1,5 @@
 """Tests of the requests and snapshots that are in flight while their database is dropped."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import re

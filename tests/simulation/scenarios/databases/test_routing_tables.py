@@ -1,7 +1,5 @@
 """Tests which servers the routing table of a database prefers."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.catalog.servers.member_directory import MemberDirectory

@@ -1,7 +1,5 @@
 """Tests that the read path and vertex placement keep databases apart."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

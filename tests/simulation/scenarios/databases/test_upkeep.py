@@ -1,7 +1,5 @@
 """Tests that `neo4j` and other databases have one life cycle, and that idling costs no reader."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests of who waits for the column cache beside and after a large transaction."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

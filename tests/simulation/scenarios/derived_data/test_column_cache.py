@@ -3,8 +3,6 @@
 The schedules for its rules run with their mutants (``mutants/of_column_cache.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """Tests that derived data costs what its job does, and that its builds survive errors."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """Tests of the graph catalog on several servers: copies, crashes, partitions and drops."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 The schedules for their rules run with their mutants (``mutants/of_search.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

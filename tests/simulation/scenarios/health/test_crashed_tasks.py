@@ -1,7 +1,5 @@
 """Tests that a crashed background task is reported, and restarted where that is safe."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of cluster diagnostics: the issues that servers detect and report."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the readiness probes: a server becomes ready without requests, and not too early."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

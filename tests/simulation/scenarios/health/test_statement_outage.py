@@ -1,7 +1,5 @@
 """Tests that a statement's long timeout does not delay the report of an outage."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that status, health, issues and rebalancing never report "safe" or "done" too early."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests that one server reports the resource usage of all, and waits little for a silent one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -3,8 +3,6 @@
 After a failure, its command line breaks the frames and calls down.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that slow servers add no work, and that a server without replicas plans with statistics."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that every server paces its bulk work beside clients, and that the work stays right."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

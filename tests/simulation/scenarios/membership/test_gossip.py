@@ -1,7 +1,5 @@
 """Tests of gossip failure detection: one broken link does not make a server count as dead."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests of replica moves and server address changes under network faults and crashes."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests that rebalancing reports the copy to a learner, for which no promotion waits."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Tests of replica distribution and of the operator requests that change it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Tests of operator requests about members and replicas: their effects and progress reports."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 The safety schedules are in ``schedules/members.py``, which ``mutants/of_members.py`` runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

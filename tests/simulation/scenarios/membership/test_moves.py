@@ -1,7 +1,5 @@
 """Tests of replica moves between servers: what clients see and what state remains."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

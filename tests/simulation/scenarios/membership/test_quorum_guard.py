@@ -1,7 +1,5 @@
 """Tests that a stopping server waits while a majority needs it, and no longer."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that reads and writes continue after the loss of a region."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests that the record cache never changes the result of a read."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests of clock skew and of reads at future timestamps."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

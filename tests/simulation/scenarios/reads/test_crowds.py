@@ -1,7 +1,5 @@
 """Readers that are woken together run over several turns, so that snapshot rounds stay prompt."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

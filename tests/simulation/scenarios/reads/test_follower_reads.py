@@ -1,7 +1,5 @@
 """Tests of follower reads at closed timestamps, with and without a reachable leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that reads and searches wait for exactly the intents that could change their answers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the point-read fast path gives the same guarantees as ordinary reads."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

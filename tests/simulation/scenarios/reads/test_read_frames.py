@@ -1,7 +1,5 @@
 """Tests of which servers a strong read contacts: the partition's voters, others only if needed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

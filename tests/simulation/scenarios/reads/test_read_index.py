@@ -1,7 +1,5 @@
 """Tests of batched ReadIndex: leader confirmation and waiting in single-partition strong reads."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

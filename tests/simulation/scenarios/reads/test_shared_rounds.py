@@ -1,7 +1,5 @@
 """Tests of snapshot rounds under concurrent readers: who shares one, and who runs it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from functools import partial

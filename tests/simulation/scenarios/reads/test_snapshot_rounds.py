@@ -1,7 +1,5 @@
 """Tests of the two-phase snapshot read round: what it delays and what invalidates it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that a server serves strong reads from its own replica, which spreads the load."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Tests that strict serializability holds. Its mutants are in ``mutants/of_strict_reads.py``."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.strict import run_strict

@@ -1,7 +1,5 @@
 """Tests of the bound on what one flush applies (``replication/flush_loop.py``)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

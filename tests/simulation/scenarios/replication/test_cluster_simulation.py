@@ -1,7 +1,5 @@
 """Tests of the full simulation: guarantees under random faults, startup time and determinism."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import subprocess

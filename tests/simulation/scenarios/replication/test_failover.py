@@ -1,7 +1,5 @@
 """Tests of failover: only a failed server's groups elect a leader, promptly and in one election."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Tests of Figure 8 of the Raft paper (§5.4.2) with complete servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests of coalesced heartbeats and quiescence: idle servers send little but detect failures."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

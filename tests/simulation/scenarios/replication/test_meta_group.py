@@ -1,7 +1,5 @@
 """Tests of meta group commands, and of their errors when the group has no quorum."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

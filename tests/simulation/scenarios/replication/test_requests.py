@@ -1,7 +1,5 @@
 """Tests of peer RPC: responses after a restart, deadlines and malformed responses."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

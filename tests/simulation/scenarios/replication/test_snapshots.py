@@ -1,7 +1,5 @@
 """Tests of Raft snapshot transfer under heavy writes, crashes of either side and corruption."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

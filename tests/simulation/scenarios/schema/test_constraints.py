@@ -1,7 +1,5 @@
 """Tests of constraints under targeted schedules, on a promoted standby and after a restore."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of dropping constraints under targeted schedules."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

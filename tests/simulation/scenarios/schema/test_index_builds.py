@@ -1,7 +1,5 @@
 """Tests of index builds under targeted schedules, and of clusters with many indexes."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Tests that events drive a change of a constraint, and that polls make up for lost ones."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

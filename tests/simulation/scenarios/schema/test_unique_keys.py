@@ -1,7 +1,5 @@
 """Tests of unique constraints under random faults and targeted schedules."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

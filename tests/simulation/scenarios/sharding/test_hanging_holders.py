@@ -1,7 +1,5 @@
 """Tests that fragments and sharded searches leave a holder that hangs, and wait for a slow one."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Differential tests of sharded generations against whole ones, with more servers than replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

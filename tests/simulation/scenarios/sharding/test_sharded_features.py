@@ -1,7 +1,5 @@
 """Tests that features answer alike before and after a database is sharded, and check privileges."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Simulated runs of fragments, gathers and sharded searches under faults and rebalancing."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.forced_sharding import Traffic

@@ -1,7 +1,5 @@
 """Tests of sharded search on clusters with more servers than replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests of a standby and a restore with another partition count."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

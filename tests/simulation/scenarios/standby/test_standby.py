@@ -1,7 +1,5 @@
 """Tests of standby clusters: replication, promotion, switchover and refused requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Tests of a standby whose primary has several databases."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Deleted entries count towards no limit, and statements soon stop reading them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Tests that a damaged store is reported and rebuilt from its peers."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

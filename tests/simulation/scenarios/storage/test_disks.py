@@ -1,7 +1,5 @@
 """Tests of how a server handles and recovers from a full, slow or failed disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

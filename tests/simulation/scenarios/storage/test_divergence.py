@@ -4,8 +4,6 @@ Ordinary simulated runs check their replicas continuously. A reported divergence
 error, which fails the run. These tests corrupt a store on purpose.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import World

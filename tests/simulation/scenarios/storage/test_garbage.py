@@ -1,7 +1,5 @@
 """Garbage collection leaves nothing, and its work follows the changes, not the graph's size."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

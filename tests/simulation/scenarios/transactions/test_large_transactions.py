@@ -1,7 +1,5 @@
 """Tests of segmented transactions under crashes and targeted schedules."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.coordinator.statements.execution import retry

@@ -1,7 +1,5 @@
 """Tests of commits whose reads are checked by a validation round."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.errors import Conflict, NoLeader, Outdated

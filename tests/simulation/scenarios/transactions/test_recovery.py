@@ -1,7 +1,5 @@
 """Tests of transaction recovery: prompt if the coordinator is dead, never if it is only busy."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of distributed transactions: atomicity, isolation, errors and retries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

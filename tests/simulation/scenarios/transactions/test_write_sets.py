@@ -1,7 +1,5 @@
 """Tests of write sets under targeted schedules and random faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests that the compatibility level stays with the data, and rises only when it is asked to."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests of points, NaN and infinity in rolling upgrades, restores and standby clusters."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import inf, nan
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Tests of rolling upgrades: the cluster keeps serving while servers upgrade one at a time."""
 
-from __future__ import annotations
-
 import pytest
 
 from cluster_core.common.ports import Protocols

@@ -1,7 +1,5 @@
 """Tests that chunked detach-delete of a high-degree vertex is atomic under faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.runs import run

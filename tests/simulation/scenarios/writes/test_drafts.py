@@ -1,7 +1,5 @@
 """Tests that a write interrupted by an internal error leaves no partial state."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of edge batches under random faults and targeted schedules."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests of id collisions between entities whose digests share a prefix."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.harness.world import play

@@ -1,7 +1,5 @@
 """Tests that a no-op write keeps its idempotency record as long as any other write."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

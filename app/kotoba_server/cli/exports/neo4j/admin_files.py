@@ -11,8 +11,6 @@ and those rules change several times a year. So a cell has the offset alone. One
 the row's zones, which ``finish.cypher`` applies in a single pass.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

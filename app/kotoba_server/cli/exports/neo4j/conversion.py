@@ -1,7 +1,5 @@
 """Conversion of property values to what Neo4j can store, with a report of the changes."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 One key beyond its limit fails the whole index, or stops the script at the index's constraint.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple

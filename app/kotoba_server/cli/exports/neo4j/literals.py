@@ -1,7 +1,5 @@
 """Prepares names and values for APOC's Cypher writer, where Neo4j would misread its plain text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The statements that create a database's indexes and constraints in Neo4j 5."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The graph as a script for cypher-shell, in the form of ``apoc.export.cypher.all``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from random import Random

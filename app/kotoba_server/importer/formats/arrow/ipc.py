@@ -1,7 +1,5 @@
 """Arrow IPC files (Feather version 2) and streams. Memory holds one record batch."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Parquet files, read in batches through a small buffer for each column."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 A folder named ``country=Norway`` gives the parts below it a column that they do not store.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

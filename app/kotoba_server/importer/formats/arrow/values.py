@@ -4,8 +4,6 @@ Temporal arrays are read as integers, because Python's types have neither nanose
 beyond 9999.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Decimal
 from itertools import islice

@@ -4,8 +4,6 @@ Kotoba's version of it puts an apostrophe before formulas, which is removed here
 Both have the same header, on which programs rely, so their ids tell them apart.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, compress, islice

@@ -3,8 +3,6 @@
 A block of lines is parsed at once if each is an ordinary row, and otherwise record by record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Footers of CSV files: the totals and remarks that spreadsheets and reports put below a table."""
 
-from __future__ import annotations
-
 import csv
 import math
 import re

@@ -1,7 +1,5 @@
 """Tells the header of a CSV file from title lines above it, and from a first row of data."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

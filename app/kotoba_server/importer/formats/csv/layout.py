@@ -3,8 +3,6 @@
 Each finding that departs from plain CSV yields a note, and an option overrides it.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections import Counter

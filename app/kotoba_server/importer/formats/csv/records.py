@@ -4,8 +4,6 @@ A quote that is never closed would swallow the following lines. Its own line fai
 others are read again, so that every line is either imported or listed.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The JSON of Neo4j's ``apoc.export.json``, in each of its four values of ``jsonFormat``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

@@ -4,8 +4,6 @@ An element is imported once, however many records contain it. The ids that were 
 as the whole result did in the browser.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The nodes and edges of a JSON graph: the objects that wrap their values, and the keys of ends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import lru_cache
 from typing import Any, Final

@@ -4,8 +4,6 @@ TinkerPop 2 writes the properties beside fields such as ``_id``, and TinkerPop 3
 ``properties``, where each key of a vertex has a list of values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 The file is first checked as a whole, so a truncated one is refused before anything is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The layout of a JSON file: where its records are, in arrays or in objects that key them by id."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path

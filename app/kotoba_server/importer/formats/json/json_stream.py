@@ -2,8 +2,6 @@
 time with the standard library. Memory is bounded by the longest element.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

@@ -1,7 +1,5 @@
 """JSON Lines, or one array, with both nodes and edges: an object with both ends is an edge."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kotoba_server.importer.formats.json.elements import end_names, parts_of

@@ -1,7 +1,5 @@
 """NDJSON: one JSON object on each line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cluster_core.files.unpacking import Stream

@@ -4,8 +4,6 @@ No standard says how an edge names its ends: by a key of the nodes, or by their 
 array. So the ends are compared with each key and with the positions, and the best fit is chosen.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice

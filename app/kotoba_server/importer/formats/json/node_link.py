@@ -1,7 +1,5 @@
 """The node-link form of JSON, as NetworkX, D3, Cytoscape, graphology and arrows.app write it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import Any, Final

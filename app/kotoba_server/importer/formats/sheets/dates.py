@@ -5,8 +5,6 @@ format makes it a date. calamine takes every number below 1 for a time of day, m
 29 February 1900 to the 28th, and does not know the built-in date formats of East Asia.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, time, timedelta

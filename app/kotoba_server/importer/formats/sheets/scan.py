@@ -5,8 +5,6 @@ returns error cells as empty, and misreads some dates. The scan measures the rec
 those cells.
 """
 
-from __future__ import annotations
-
 import re
 import zipfile
 from collections.abc import Callable

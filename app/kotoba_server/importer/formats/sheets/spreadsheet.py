@@ -1,7 +1,5 @@
 """Workbooks: xlsx, xls and ods. calamine cannot stream, so one sheet is held in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache, partial
 from pathlib import Path

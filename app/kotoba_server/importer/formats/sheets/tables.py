@@ -3,8 +3,6 @@
 The line of a row is its number in the sheet.
 """
 
-from __future__ import annotations
-
 import csv
 import math
 from collections import deque

@@ -4,8 +4,6 @@ An xls file is a compound file ([MS-CFB]), a small file system. Its stream ``Wor
 sequence of BIFF records ([MS-XLS]): the workbook's globals, and then each sheet.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The interface between an explicit transaction and its isolation level."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final, NamedTuple

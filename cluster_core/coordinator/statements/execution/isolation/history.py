@@ -7,8 +7,6 @@ The history has each statement with its parameters, and a hash of its result. It
 transaction's memory, and is dropped if the transaction needs the room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing
 from hashlib import sha256

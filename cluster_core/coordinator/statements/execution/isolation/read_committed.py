@@ -17,8 +17,6 @@ Locks are only in memory, and safety must not rest on them. The commit therefore
    instead, each from its own snapshot. The transaction then fails only if the loss has mattered.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple
 

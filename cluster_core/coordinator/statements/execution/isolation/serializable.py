@@ -10,8 +10,6 @@ A first statement that writes may run on a closed snapshot (``speculation.py``).
 the transaction moves to a strong snapshot, and validates its reads again to keep their results.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -11,8 +11,6 @@ to commit. Where there can be no shadow, it fails if it reads or writes again, a
 that it has read has changed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -15,8 +15,6 @@ Creates what ``MERGE`` missed  A lock on the list, or else the search   A duplic
 It reserves nothing else that it has read, unless an earlier run has failed for that.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cluster_core.coordinator.statements.execution.context import StatementContext

@@ -12,8 +12,6 @@ cannot tell whom a lock on a whole label has excluded.
 A statement never goes on without its locks: if its turn does not come, it fails.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from cluster_core.common.types import Timestamp, group_of

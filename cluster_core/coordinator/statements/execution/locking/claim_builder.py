@@ -7,8 +7,6 @@ A transaction locks
 - each adjacency list that it has read and then added to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from itertools import chain, groupby, islice

@@ -1,7 +1,5 @@
 """The locks that a commit lists in its read sets, for ``txn/claims/write_check.py`` to check."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from itertools import chain

@@ -4,8 +4,6 @@ A coordinator builds the lock from a transaction's reads and statements. A leade
 statements into a filter of written entities. Whatever exceeds a bound here counts as a match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from functools import cache, lru_cache, partial

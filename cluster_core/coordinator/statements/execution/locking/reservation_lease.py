@@ -15,8 +15,6 @@ While the reservation lasts, the lock *refines* it: writes that do not match pas
 claims wait. So two transactions that each change what the other searches still take turns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

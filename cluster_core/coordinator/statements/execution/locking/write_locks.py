@@ -31,8 +31,6 @@ its locks would block again. Such a statement only validates its targets.
 Below cluster version ``CLAIMS``, a transaction claims nothing, and relies on validation alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

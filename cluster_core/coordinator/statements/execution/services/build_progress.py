@@ -1,7 +1,5 @@
 """Progress text of a statement that waits for index builds, for SHOW TRANSACTIONS."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final

@@ -8,8 +8,6 @@ never sees an edge without its ends. The stored order breaks ties, so every serv
 changes alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing

@@ -6,8 +6,6 @@ are hidden from the transaction's later reads, and deleted in chunks at its comm
 (``txn/detach.py``), so they take no memory.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The graph catalog for one attempt of a statement: it adds the deadline and the journal."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

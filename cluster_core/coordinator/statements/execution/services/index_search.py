@@ -5,8 +5,6 @@ searched as extra entries. A search reads every element with the labels of the i
 them can displace a hit or change a score.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import AbstractContextManager, aclosing, nullcontext
 from functools import partial

@@ -4,8 +4,6 @@ The write buffer checks those that are listed. That leaves the hidden ones, whic
 connected, and those of a hub, which its commit deletes without a list.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from typing import Final

@@ -5,8 +5,6 @@ cache ready, or runs another release. The statement asks that holder last from t
 detect a lost request or answer. An error in a piece fails the statement.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Schema commands: named indexes and constraints. Creating a constraint waits until it holds."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress

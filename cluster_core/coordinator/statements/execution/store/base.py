@@ -1,7 +1,5 @@
 """The state that all parts of a :class:`SnapshotStore` share."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

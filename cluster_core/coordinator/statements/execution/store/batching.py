@@ -1,7 +1,5 @@
 """``cypher.store.Batching``: the inner transactions of ``CALL { … } IN TRANSACTIONS``."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import asdict

@@ -1,7 +1,5 @@
 """``cypher.store.CacheAccess``: when a statement reads the column cache, and how long it waits."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Sequence

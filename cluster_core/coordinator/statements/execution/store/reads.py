@@ -1,7 +1,5 @@
 """``cypher.store.Reads``: the snapshot, with the write buffer laid over it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, cast

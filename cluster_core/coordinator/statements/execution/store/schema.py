@@ -1,7 +1,5 @@
 """``cypher.store.Schema``: indexes, constraints and the statistics for the planner."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from cluster_core.common.reports.metrics import ExpiryStatus

@@ -1,7 +1,5 @@
 """``cypher.store.Services``: files, administration, named graphs and transaction commands."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 
 from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination

@@ -1,7 +1,5 @@
 """The whole store, and the presentation of results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices

@@ -5,8 +5,6 @@ from. A write set has only one snapshot, so :meth:`StoreSnapshots.require_same_b
 they are still the records of that one.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from cluster_core.common.scheduling.time_slice import in_slices

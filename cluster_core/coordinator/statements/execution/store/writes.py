@@ -1,7 +1,5 @@
 """``cypher.store.Writes``, and the checks at the end of a statement."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import asdict

@@ -20,8 +20,6 @@ At least one operand is not a constant. A kernel that takes long or allocates mo
 of its operands' length is a coroutine function, and accounts for both in the execution context.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from inspect import iscoroutinefunction

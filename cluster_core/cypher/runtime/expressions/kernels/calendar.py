@@ -4,8 +4,6 @@ These are the functions of ``graph/model/temporal/days.py``, for valid input. Ye
 March, so that a leap day is the last, and five months always have 153 days.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Kernels on nodes, relationships, paths and maps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import aclosing
 from functools import partial

@@ -8,8 +8,6 @@ So are deeply nested values, ``.*`` in a map projection, and loops over a few sh
 of objects. ``CASE``, ``coalesce`` and lists that mix types make objects too, in shorter batches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Kernels on lists: literals, subscripts, slices, concatenation, ``IN`` and the list functions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from itertools import chain

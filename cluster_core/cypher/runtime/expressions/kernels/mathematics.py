@@ -3,8 +3,6 @@
 They call the row-wise function itself in a tight loop, which is ten times as fast as a closure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import repeat

@@ -1,7 +1,5 @@
 """Kernels of arithmetic and numeric functions."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The signature of a kernel, and its numeric operands."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple, TypeAlias
 

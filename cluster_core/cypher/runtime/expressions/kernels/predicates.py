@@ -1,7 +1,5 @@
 """Kernels of comparisons, logic and null tests."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from functools import partial

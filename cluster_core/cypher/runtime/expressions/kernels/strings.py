@@ -1,7 +1,5 @@
 """Kernels on dictionary-encoded strings, where calling Python beats converting them for Arrow."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from functools import partial

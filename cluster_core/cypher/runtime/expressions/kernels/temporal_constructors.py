@@ -4,8 +4,6 @@ They take the usual forms of ``cypher/temporal/constructors.py``. The others dec
 times in a named zone and batches with an invalid value.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ a mixed batch declines too. A property column holds a date, or a datetime of the
 without a zone name, in its 64 bits; other values are converted from objects.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ A call of Arrow can neither yield nor count what it allocates. So it gets a slic
 and the most that it can make of them is counted first. Strings that rows share are computed once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import reduce
 from itertools import repeat

@@ -10,8 +10,6 @@ Lone surrogates decline, because UTF-8 has none. So do lengths, separators and p
 between rows, because Arrow takes them as constants.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from functools import partial
