@@ -21,8 +21,8 @@ __all__ = [
     "start_from",
 ]
 
-PREVIOUS: Final = "56c57f4"
-PREVIOUS_REPORTS: Final = "0.8.0"
+PREVIOUS: Final = "9af240f"
+PREVIOUS_REPORTS: Final = "0.9.0"
 PREVIOUS_CLUSTER_VERSION: Final = 13
 COMMITS: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.7.0": "451635f"}
 """The releases that tests mix with this tree. An upgrade from 0.7.0 raises the cluster version."""

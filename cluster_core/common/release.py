@@ -6,4 +6,4 @@ clients. Programs read it here, because the metadata of an editable installation
 
 __all__ = ["VERSION"]
 
-VERSION = "0.9.0"
+VERSION = "0.10.0"
