@@ -123,6 +123,7 @@ nav:
       - internals/concurrency.md
       - internals/reads.md
       - internals/query-engine.md
+      - internals/write-order.md
       - internals/column-cache.md
       - internals/search.md
       - internals/membership.md

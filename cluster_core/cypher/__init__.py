@@ -6,7 +6,8 @@ A statement passes through five stages::
 
 - ``parser/`` tokenizes the text and builds the abstract syntax tree.
 - ``binder/`` resolves variables to row slots, infers types and reports semantic errors.
-- ``logical/`` rewrites the bound tree by rules, such as predicate pushdown.
+- ``rewriter.py`` rewrites the bound tree by the rules of ``logical/``, such as predicate pushdown,
+  and then by those of ``write_order/``, which give writes the order that they have in Neo4j.
 - ``planner/`` chooses access paths and a join order from cardinality estimation, and emits a
   pipeline of operators.
 - ``runtime/`` executes the operators on batches of rows, within time and memory limits.

@@ -1,4 +1,4 @@
-"""The order of the rows that enter and leave dynamic Cypher (``logical/row_positions.py``)."""
+"""The order of the rows that enter and leave dynamic Cypher (``write_order/row_positions.py``)."""
 
 from typing import Final, NamedTuple
 

@@ -1,4 +1,4 @@
-"""List paths: where a value contains lists of unsorted matches (``logical/unsorted_lists.py``).
+"""List paths: where a value contains lists of unsorted matches (``write_order/unsorted_lists.py``).
 
 A path leads from the value to such a list, through keys of maps and items of lists. With
 ``{nodes: collect(n)}`` it is ``("nodes",)``. The empty path stands for the value itself.

@@ -137,7 +137,7 @@ class NewRelationship:
 
 
 class GroupMember(NamedTuple):
-    """The place of a clause in a write group (``logical/write_order.py``)."""
+    """The place of a clause in a write group (``write_order/write_groups.py``)."""
 
     key: int
     """A slot that identifies the group."""
@@ -352,7 +352,7 @@ class CallSubquery(_Clause):
     is_inline: bool = False
     """A union of ``rules/separate_aggregation.py``, which runs for whole batches of rows."""
     is_call_loop: bool = False
-    """A loop of ``logical/lazy_calls.py``. Its rows go on even if it has no columns."""
+    """A loop of ``write_order/lazy_calls.py``. Its rows go on even if it has no columns."""
     choice: NameTest | None = None
     """If set, all rows take the first of two branches if they pass, and else the second."""
 

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Projection
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.functions.positions import FIRST_POSITION
 from cluster_core.cypher.logical.analysis import expressions_of, is_pure, is_volatile, slots_read
 from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.operators import FIRST_POSITION
 from cluster_core.cypher.parser.clauses import SetProperties
 from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, Slot
 from cluster_core.scan.plan import OrderBy

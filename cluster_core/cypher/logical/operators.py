@@ -18,7 +18,7 @@ its rows by other slots. Only such a projection needs to list the slots that it 
 """
 
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from cluster_core.cypher.binder.bound_tree import (
     CallSubquery,
@@ -33,6 +33,7 @@ from cluster_core.cypher.binder.bound_tree import (
 from cluster_core.cypher.parser.expressions import Expression
 
 __all__ = [
+    "FIRST_POSITION",
     "CallSubquery",
     "Deduplicate",
     "Filter",
@@ -49,6 +50,9 @@ __all__ = [
 ]
 
 Operator: TypeAlias = Clause
+
+FIRST_POSITION: Final = "first position"
+"""An aggregate that ignores duplicates, as ``min`` does (``write_order/positions.py``)."""
 
 
 @dataclass(slots=True)
@@ -93,7 +97,7 @@ class Labelled(Expression):
 
 @dataclass(slots=True)
 class PartPositions(Expression):
-    """The position of each of ``items``, whose parts are in ``lists`` (``list_parts.py``)."""
+    """The position of each of ``items``, from the parts in ``lists`` (``write_order/``)."""
 
     PARTS = ("items", "lists")
     items: Expression

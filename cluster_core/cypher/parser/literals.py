@@ -48,7 +48,7 @@ _WITH_A_PLACE: Final = (
     *("apoc.map.get", "apoc.map.mget", "apoc.map.values"),
     *("apoc.coll.insert", "apoc.coll.insertall", "coll.insert"),
 )
-"""The order of writes depends on their key or index (``logical/list_functions.py``)."""
+"""The order of writes depends on their key or index (``write_order/list_functions.py``)."""
 
 
 class _Literal(NamedTuple):

@@ -28,15 +28,15 @@ from cluster_core.cypher.runtime.expressions.closures import (
     label_test,
     reader_of,
 )
-from cluster_core.cypher.runtime.expressions.element_copies import (
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
+from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
+from cluster_core.cypher.write_order.element_copies import (
     ChangeTest,
     ElementCopies,
     LabelledNodes,
 )
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
-from cluster_core.cypher.runtime.expressions.part_positions import PartSource, PositionsInParts
-from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
-from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
+from cluster_core.cypher.write_order.part_positions import PartSource, PositionsInParts
 
 __all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 

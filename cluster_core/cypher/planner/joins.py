@@ -4,7 +4,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from cluster_core.cypher.logical.early_reads import subject_of, with_reads
 from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf
 from cluster_core.cypher.planner.access_paths import Find
@@ -12,8 +11,9 @@ from cluster_core.cypher.planner.conditions import Compared, Identified, JoinKey
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.operators.joins import HashJoin, Key, UnionSeek
-from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.scans import ByCid, ByIdentity, ScanSpec
+from cluster_core.cypher.write_order.early_reads import subject_of, with_reads
+from cluster_core.cypher.write_order.loop_scans import LoopScan
 
 __all__ = [
     "as_seek_in_loop",

@@ -18,8 +18,8 @@ from cluster_core.cypher.planner.optimizer import Move
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
+from cluster_core.cypher.runtime.operators.ordered_writes import WriteOrder
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
 

@@ -13,9 +13,9 @@ from typing import Any, Final, cast
 from cluster_core.cypher.planner.plan_builder import Statement
 from cluster_core.cypher.runtime.operators import calls, expand, merge, rows, scans, updates
 from cluster_core.cypher.runtime.operators.joins import HashJoin
-from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.procedure_calls import ProcedureCall, ProcedureLookup
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
+from cluster_core.cypher.write_order.loop_scans import LoopScan
 
 __all__ = ["prefetch_plan"]
 

@@ -9,7 +9,6 @@ from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
-from cluster_core.cypher.functions.positions import POSITION_AGGREGATES
 from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
@@ -19,8 +18,9 @@ from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting
 from cluster_core.cypher.runtime.operators.identities import Tie
-from cluster_core.cypher.runtime.operators.write_order import DenseRank
 from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order.positions import POSITION_AGGREGATES
+from cluster_core.cypher.write_order.stamps import DenseRank
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]

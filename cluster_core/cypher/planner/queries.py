@@ -20,11 +20,9 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
-from cluster_core.cypher.logical.early_reads import subjects_in
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.operators import Deduplicate
-from cluster_core.cypher.logical.procedure_effects import is_declared_eager
 from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -58,14 +56,16 @@ from cluster_core.cypher.runtime.operators import calls, rows, updates
 from cluster_core.cypher.runtime.operators.expand import Expand
 from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
-from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
 from cluster_core.cypher.runtime.operators.scans import Seek
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.uncorrelated import SharedSubplan, SharedValue
 from cluster_core.cypher.store import GraphStatistics
+from cluster_core.cypher.write_order.early_reads import subjects_in
+from cluster_core.cypher.write_order.loop_scans import LoopScan
+from cluster_core.cypher.write_order.procedure_effects import is_declared_eager
+from cluster_core.cypher.write_order.stamps import LastRowWins
 
 __all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
 
@@ -236,7 +236,7 @@ def _in_turn(
     supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         group = clause.group
-        builder.write_order = group and WriteOrder(group.key, group.position.index, group.is_first)
+        builder.write_order = group and LastRowWins(group.key, group.position.index, group.is_first)
         supply = _clause(clause, following, demand, supply, builder)
         builder.rows = min(builder.rows, ROWS_MAX)
     return supply

@@ -19,7 +19,6 @@ from cluster_core.cypher.runtime.operators.expand import Degree, Expand
 from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.operators.joins import HashJoin, UnionSeek
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
-from cluster_core.cypher.runtime.operators.loop_scans import LoopScan
 from cluster_core.cypher.runtime.operators.rows import Window
 from cluster_core.cypher.runtime.operators.scans import Scan
 from cluster_core.cypher.runtime.operators.semi_joins import FirstMatch
@@ -28,6 +27,7 @@ from cluster_core.cypher.runtime.paths.repeat import Repeat
 from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
 from cluster_core.cypher.runtime.paths.var_length import Trails
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
+from cluster_core.cypher.write_order.loop_scans import LoopScan
 
 __all__ = ["sharing_key", "subplan_of", "subplan_of_exists"]
 

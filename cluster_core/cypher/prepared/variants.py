@@ -13,12 +13,12 @@ from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.fragments import Split, split_of
-from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.planner.folding import Folder
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement, with_variants
 from cluster_core.cypher.planner.staleness import PlanBasis
 from cluster_core.cypher.prepared.offloading import in_thread_if_long
+from cluster_core.cypher.rewriter import rewrite
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.store import GraphStatistics
 from cluster_core.cypher.values import Datum

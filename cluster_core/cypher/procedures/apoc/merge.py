@@ -135,5 +135,5 @@ _PLAIN: Final = (
 TABLE: Final = tuple(
     replace(procedure, name=procedure.name + suffix)
     for procedure in (*_PLAIN, *map(_with_statistics, _PLAIN, (_node, _relationship)))
-    for suffix in ("", ".eager")  # see logical/procedure_effects.py
+    for suffix in ("", ".eager")  # see write_order/procedure_effects.py
 )

@@ -12,7 +12,7 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder
+from cluster_core.cypher.runtime.operators.ordered_writes import WriteOrder
 from cluster_core.cypher.semantics.property_values import are_short
 from cluster_core.cypher.values import Datum, Element, Node
 

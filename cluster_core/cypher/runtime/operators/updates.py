@@ -30,7 +30,7 @@ from cluster_core.cypher.runtime.operators.column_writes import (
     is_worthwhile,
 )
 from cluster_core.cypher.runtime.operators.expand import make_paths
-from cluster_core.cypher.runtime.operators.write_order import WriteOrder
+from cluster_core.cypher.runtime.operators.ordered_writes import WriteOrder
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,

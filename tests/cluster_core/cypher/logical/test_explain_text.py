@@ -8,8 +8,8 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
-from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.rewriter import rewrite
 
 SCOPE = "UNWIND $rows AS a UNWIND $rows AS `b c` RETURN "
 OPERATIONS = [

@@ -12,9 +12,9 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.printer import printed
-from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.logical.rules import RULES
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.rewriter import rewrite
 from tests.cluster_core.cypher.logical.rule_switch import without_rules
 
 FIXTURES = Path(__file__).with_name("fixtures")

@@ -1,4 +1,23 @@
-"""Write targets: the elements on which a clause may change what an expression reads."""
+"""Alias analysis: the elements on which a clause after a call loop may change what it reads.
+
+A pattern after an ``UNWIND`` ends the loop (``lazy_calls.py``), so this ``SET`` runs after all
+calls::
+
+    UNWIND $rows AS row
+    CALL apoc.merge.node(['Item'], {key: row.key}, {v: row.v}, {v: row.v}) YIELD node
+    UNWIND row.links AS link MATCH (other:Item {key: link})
+    SET other.v = node.v
+
+The *read* ``node.v`` should give what the row's own call has stored, so it uses an early copy of
+its *subject*, ``node``. But the clause writes ``v`` too. If ``other`` is ``node``, writing the
+early value would undo the calls of later rows. ``other`` is therefore a *target*: ``lazy_calls.py``
+compares each target with the subject at run time, and reads the stored value if they are equal.
+
+The targets of ``SET``, ``REMOVE`` and ``MERGE`` are the subjects of their updates, except new
+elements. Those of a procedure come from its arguments, or from the text of its dynamic Cypher
+(``dynamic_updates.py``). If one target cannot be evaluated in the place of the read, the targets
+of the whole clause are unknown.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Final, cast
@@ -12,10 +31,7 @@ from cluster_core.cypher.logical.analysis import (
     parts_of,
     slots_bound,
 )
-from cluster_core.cypher.logical.dynamic_updates import LABEL, Found, dynamic_updates
-from cluster_core.cypher.logical.early_reads import any_subject_of, with_reads
 from cluster_core.cypher.logical.operators import Labelled
-from cluster_core.cypher.logical.procedure_effects import effects_of, updates_first_argument
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -30,6 +46,9 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
 )
 from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order.dynamic_updates import LABEL, Found, dynamic_updates
+from cluster_core.cypher.write_order.early_reads import any_subject_of, with_reads
+from cluster_core.cypher.write_order.procedure_effects import effects_of, updates_first_argument
 
 __all__ = ["write_targets"]
 
@@ -45,11 +64,12 @@ def write_targets(
     earlier: list[CallProcedure],
     changes_read: Callable[[Clause], bool],
 ) -> list[Expression] | None:
-    """Return expressions for those elements, to be evaluated in the place of ``read``.
+    """Return the targets of ``clause``, as expressions to be evaluated in the place of ``read``.
 
     Return None if they are unknown there, like the variable of a ``FOREACH`` whose list has
     ``read``. A call that has ``read`` as an argument is taken to change only its operands.
     ``earlier`` has the calls before the clause from which the subject of ``read`` may come.
+    ``changes_read`` tells whether a clause writes a key or label that ``read`` reads.
     """
     parts = list(parts_of(clause))
     inner = {slot for part in parts for slot in slots_bound(part)}

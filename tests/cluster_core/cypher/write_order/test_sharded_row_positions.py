@@ -3,13 +3,13 @@
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from tests.cluster_core.cypher.logical.test_row_positions import (
+from tests.cluster_core.cypher.town import value_of
+from tests.cluster_core.cypher.write_order.test_row_positions import (
     ORDERED,
     TIED,
     VALUES,
     run_on_new_chain,
 )
-from tests.cluster_core.cypher.town import value_of
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.world import play

@@ -1,7 +1,7 @@
-"""Last-writer-wins by row, among the clauses of a write group (``logical/write_order.py``).
+"""Last-writer-wins by row, among the clauses of a write group (``write_groups.py``).
 
 The clauses still run one after the other, each for all rows. A write is stamped with the position
-of its row (``functions/positions.py``). A later clause leaves a property or label alone if a later
+of its row (``positions.py``). A later clause leaves a property or label alone if a later
 row has stamped it: row by row, its own write would have come first. Among tied rows the later
 clause wins, in whatever order they arrive. The counters include the writes that were left out.
 """
@@ -15,14 +15,14 @@ import numpy as np
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext, Row
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
-from cluster_core.cypher.runtime.operators.write_history import WriteHistory
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import Numbers
 from cluster_core.cypher.semantics.comparison import sort_key
 from cluster_core.cypher.values import Element, Node
+from cluster_core.cypher.write_order.write_history import WriteHistory
 from cluster_core.graph.model.values import Value
 
-__all__ = ["DenseRank", "WriteOrder"]
+__all__ = ["DenseRank", "LastRowWins"]
 
 _Key: TypeAlias = str | tuple[str] | None
 """A property, a label in a tuple, or None for all properties."""
@@ -32,8 +32,8 @@ _Stamps: TypeAlias = dict[_Key, _Indexes]
 """The latest rows that have written each key of an element."""
 
 
-class WriteOrder(NamedTuple):
-    """The place of a clause in its write group."""
+class LastRowWins(NamedTuple):
+    """The ``WriteOrder`` of a clause, by its place in its write group."""
 
     group: int
     """The key of the group's stamps and histories in ``run.subqueries``."""

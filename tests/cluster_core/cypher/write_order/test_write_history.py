@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cluster_core.cypher.runtime.operators.write_history import WriteHistory
+from cluster_core.cypher.write_order.write_history import WriteHistory
 
 
 def removals(start, writes):

@@ -64,7 +64,11 @@ from cluster_core.cypher.logical.analysis import (
     writes,
 )
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
-from cluster_core.cypher.logical.early_reads import (
+from cluster_core.cypher.logical.operators import Frozen, Unchanged
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
+from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order.early_reads import (
     EarlyReads,
     any_subject_of,
     is_copy,
@@ -72,12 +76,8 @@ from cluster_core.cypher.logical.early_reads import (
     subject_of,
     with_reads,
 )
-from cluster_core.cypher.logical.operators import Frozen, Unchanged
-from cluster_core.cypher.logical.procedure_effects import computed_names, effects_of, is_lazy
-from cluster_core.cypher.logical.write_targets import write_targets
-from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order.procedure_effects import computed_names, effects_of, is_lazy
+from cluster_core.cypher.write_order.write_targets import write_targets
 
 __all__ = ["make_calls_lazy"]
 

@@ -13,15 +13,15 @@ from dataclasses import replace
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, Projection, Query
 from cluster_core.cypher.list_paths import ITEM, ITSELF, NO_LISTS, ListPaths, of_container, of_entry
-from cluster_core.cypher.logical.list_functions import (
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Call, Expression, Slot
+from cluster_core.cypher.write_order.list_functions import (
     FLATTENING,
     SELECTING,
     as_access,
     joined_lists,
 )
-from cluster_core.cypher.logical.walks import has_anchored_walk
-from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.parser.expressions import Call, Expression, Slot
+from cluster_core.cypher.write_order.walks import has_anchored_walk
 
 __all__ = ["UnsortedLists"]
 

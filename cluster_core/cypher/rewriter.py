@@ -18,13 +18,10 @@ from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.context import Context, Rule
 from cluster_core.cypher.logical.demand import Demand, demand_at_end
 from cluster_core.cypher.logical.fallibility import can_raise
-from cluster_core.cypher.logical.lazy_calls import make_calls_lazy
 from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query
-from cluster_core.cypher.logical.order_advice import patterns_after_calls, unordered_writes
 from cluster_core.cypher.logical.paging import stabilize_pages
-from cluster_core.cypher.logical.row_positions import add_row_positions
 from cluster_core.cypher.logical.rules import RULES
-from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
+from cluster_core.cypher.write_order.passes import order_writes
 
 __all__ = ["rewrite"]
 
@@ -43,13 +40,7 @@ def rewrite(
         _apply(_isolate_guards, context)
     for rule in RULES.values():
         _apply(rule, context)
-    if query.writes or info.has_element_parameters:
-        unsorted = UnsortedLists(query, info.order.unsorted)
-        info.unsorted_result = unsorted.result
-        info.mistakes += unordered_writes(query, info, known, unsorted)
-        add_row_positions(query, info, known, unsorted)
-    make_calls_lazy(query, info)
-    info.mistakes += patterns_after_calls(query, info)
+    order_writes(query, info, known)
     _count_uses(query, info)
 
 

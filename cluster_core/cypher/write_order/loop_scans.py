@@ -1,6 +1,6 @@
 """Scans in a call loop: the store is scanned once, and the result follows later changes.
 
-A pattern after a writing procedure runs row by row (``logical/lazy_calls.py``). If no index serves
+A pattern after a writing procedure runs row by row (``lazy_calls.py``). If no index serves
 it, each row would scan its whole label. A *live table* holds the elements of that scan instead,
 hashed by their join key. Before each row, it tests only the elements that have changed since the
 previous one. Like a hash join, it finds a superset of the matches.

@@ -3,18 +3,18 @@
 A position is a list, in pairs: a *sequence* and an integer *index* in it. A sequence is the number
 of a row that unwinds a list, or the node at which paths start. Two positions are compared at their
 first difference. If that is an index, the greater one is later. If it is a sequence, neither is:
-``[0, 2]`` is later than ``[0, 1]``, but not than ``[1, 1]``. ``logical/row_positions.py`` computes
+``[0, 2]`` is later than ``[0, 1]``, but not than ``[1, 1]``. ``row_positions.py`` computes
 them; here are its aggregates.
 """
 
 from typing import Final
 
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
+from cluster_core.cypher.logical.operators import FIRST_POSITION
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["FIRST_POSITION", "ITEM_POSITIONS", "POSITIONED_ITEMS_MAX", "POSITION_AGGREGATES"]
+__all__ = ["ITEM_POSITIONS", "POSITIONED_ITEMS_MAX", "POSITION_AGGREGATES"]
 
-FIRST_POSITION: Final = "first position"
 ITEM_POSITIONS: Final = "item positions"
 _UNKNOWN: Final = -1
 POSITIONED_ITEMS_MAX: Final = 50_000

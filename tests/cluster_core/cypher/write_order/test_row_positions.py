@@ -8,14 +8,14 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.cypher.binder.queries import bind_statement
-from cluster_core.cypher.functions import FUNCTIONS, positions
-from cluster_core.cypher.logical import list_functions as lists
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.assumptions import Assumptions
-from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.runtime.expressions import part_positions
-from cluster_core.cypher.runtime.expressions.part_positions import PositionsInParts
+from cluster_core.cypher.rewriter import rewrite
 from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order import list_functions as lists
+from cluster_core.cypher.write_order import part_positions, positions
+from cluster_core.cypher.write_order.part_positions import PositionsInParts
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed

@@ -1,11 +1,10 @@
-"""Write order: finds the clauses among which the last row, not the last clause, wins.
+"""Write groups: finds the clauses among which the last row, not the last clause, wins.
 
 Each write clause runs for all rows before the next one starts. Neo4j instead takes one row through
 all clauses, unless a read conflicts with a write; it then separates the two with an ``Eager``
 operator. The results differ only where two clauses write the same property or label, with no such
-barrier between them. Those clauses form a *write group*, and
-:mod:`~cluster_core.cypher.runtime.operators.write_order` resolves their writes, by the positions
-of their rows (``row_positions.py``).
+barrier between them. Those clauses form a *write group*, and ``stamps.py`` resolves their writes,
+by the positions of their rows (``row_positions.py``).
 
 Neo4j puts the barrier where it expects the fewest rows, and else as late as it can. Here it
 precedes the later of the two clauses, or an ``UNWIND`` or ``LOAD CSV`` between them. Neo4j also
@@ -38,8 +37,8 @@ from cluster_core.cypher.binder.bound_tree import (
 )
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
-from cluster_core.cypher.logical.walks import after_start
 from cluster_core.cypher.parser.expressions import Slot
+from cluster_core.cypher.write_order.walks import after_start
 
 __all__ = ["write_groups"]
 

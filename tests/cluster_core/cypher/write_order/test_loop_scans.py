@@ -8,7 +8,7 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.writes import seek_directory
-from cluster_core.cypher.runtime.operators import loop_scans
+from cluster_core.cypher.write_order import loop_scans
 from cluster_core.errors import KotobaError
 from tests.cluster_core.cypher.town import resample, rows_of
 from tests.cluster_core.single_node import single_node

@@ -1,7 +1,7 @@
 """Order advice: finds two clauses whose result depends on an order that databases do not share.
 
 1. A pattern in a call loop (``lazy_calls.py``) finds only what the calls so far have written.
-2. In a write group (``write_order.py``), one tied row may overwrite what another has written.
+2. In a write group (``write_groups.py``), one tied row may overwrite what another has written.
 
 The findings become notifications, and change no plan. In doubt there is none: a node that is found
 by an equality is taken to be the only one, and nodes with different labels to be different nodes.
@@ -31,14 +31,14 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import children, operators_of, parts_of, writes
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
-from cluster_core.cypher.logical.procedure_effects import effects_of
-from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
-from cluster_core.cypher.logical.walks import has_anchored_walk
-from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
+from cluster_core.cypher.write_order.procedure_effects import effects_of
+from cluster_core.cypher.write_order.unsorted_lists import UnsortedLists
+from cluster_core.cypher.write_order.walks import has_anchored_walk
+from cluster_core.cypher.write_order.write_groups import write_groups
 
 __all__ = ["patterns_after_calls", "unordered_writes"]
 

@@ -1,7 +1,7 @@
 """Row positions: rewrites a plan, so that the clauses of a write group know which row is later.
 
 Only the text orders rows. The order in which a pattern happens to yield its matches depends on
-CIDs, and must not decide what is stored. So rows carry a position (``functions/positions.py``):
+CIDs, and must not decide what is stored. So rows carry a position (``positions.py``):
 
 ==========================  ================================================================
 Clause                      The position of its rows
@@ -19,7 +19,7 @@ Any other                   The input row's, so the matches of one row are tied
 A list that was collected without a sort adds no order. Its items get back the positions of their
 rows, or else are tied if those were (``unsorted_lists.py``). A list that consists of such lists
 keeps their ties (``list_parts.py``).
-A statement without a write group (``write_order.py``) stays as it is.
+A statement without a write group (``write_groups.py``) stays as it is.
 """
 
 import re
@@ -46,18 +46,18 @@ from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.dynamic_order import POSITION
-from cluster_core.cypher.functions.positions import FIRST_POSITION, ITEM_POSITIONS
 from cluster_core.cypher.logical.analysis import children, is_volatile, operators_of
 from cluster_core.cypher.logical.assumptions import Assumptions
 from cluster_core.cypher.logical.dependencies import Dependencies
-from cluster_core.cypher.logical.list_parts import ListParts
-from cluster_core.cypher.logical.operators import PartPositions
-from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
-from cluster_core.cypher.logical.walks import walks_of
-from cluster_core.cypher.logical.write_order import write_groups
+from cluster_core.cypher.logical.operators import FIRST_POSITION, PartPositions
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, ListOf, Slot
 from cluster_core.cypher.values import Kind
+from cluster_core.cypher.write_order.list_parts import ListParts
+from cluster_core.cypher.write_order.positions import ITEM_POSITIONS
+from cluster_core.cypher.write_order.unsorted_lists import UnsortedLists
+from cluster_core.cypher.write_order.walks import walks_of
+from cluster_core.cypher.write_order.write_groups import write_groups
 
 __all__ = ["add_row_positions"]
 

@@ -1,4 +1,4 @@
-"""The positions of the items of a list that consists of parts (``logical/list_parts.py``)."""
+"""The positions of the items of a list that consists of parts (``list_parts.py``)."""
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping
@@ -8,7 +8,6 @@ from operator import is_
 from typing import NamedTuple
 
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.functions.positions import POSITIONED_ITEMS_MAX
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
@@ -16,6 +15,7 @@ from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import Objects, Vector
 from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.values import Datum, Element
+from cluster_core.cypher.write_order.positions import POSITIONED_ITEMS_MAX
 from cluster_core.errors import TooLarge
 
 __all__ = ["PartSource", "PositionsInParts"]

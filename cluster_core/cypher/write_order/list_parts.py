@@ -10,7 +10,7 @@ An ordered list of such lists, flattened  The same
 An unsorted list of lists, flattened      Those of one list are ordered. The lists are tied.
 ========================================  =====================================================
 
-The part of an item is found by its value (``runtime/expressions/part_positions.py``), so such a
+The part of an item is found by its value (``part_positions.py``), so such a
 list may also pass through a filter or a function that selects items. The parts are forgotten at an
 aggregation, and in a slice with an end: there, each of many rows would pay for the whole list.
 """
@@ -20,17 +20,17 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.logical.analysis import is_volatile
-from cluster_core.cypher.logical.list_functions import (
+from cluster_core.cypher.logical.operators import PartPositions
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Call, Expression, ListOf, Slot
+from cluster_core.cypher.write_order.list_functions import (
     FLATTENING,
     REGROUPING,
     SELECTING,
     as_access,
     joined_lists,
 )
-from cluster_core.cypher.logical.operators import PartPositions
-from cluster_core.cypher.logical.unsorted_lists import UnsortedLists
-from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.parser.expressions import Call, Expression, ListOf, Slot
+from cluster_core.cypher.write_order.unsorted_lists import UnsortedLists
 
 __all__ = ["ListParts"]
 
