@@ -88,7 +88,7 @@ help:
 	@echo "  make tck-all          run it in each of those modes"
 	@echo "  make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "  make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=2000"
-	@echo "  make regressions      compare results, waits and cost with earlier releases and Neo4j: FIRST=0"
+	@echo "  make regressions      compare results, waits and cost with the previous release and Neo4j: FIRST=0"
 	@echo "Measure"
 	@echo "  make figures          run every command of the benchmarks page, or those of ONLY='Cypher,Batches'"
 	@echo "  make bench            measure writes, reads and failover, beside etcd if it is installed"

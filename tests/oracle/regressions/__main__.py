@@ -1,4 +1,4 @@
-"""``python -m tests.oracle.regressions``: compare with earlier releases and with Neo4j."""
+"""``python -m tests.oracle.regressions``: compare with the previous release and with Neo4j."""
 
 import argparse
 import random
@@ -20,6 +20,7 @@ from tests.oracle.regressions import (
     contexts,
     copied_values,
     exports,
+    intended_breaks,
     interleavings,
     operations,
     overwrites,
@@ -28,14 +29,16 @@ from tests.oracle.regressions import (
     trials,
 )
 from tests.oracle.regressions.workloads import workloads
-from tests.previous_release import CommitMissing
+from tests.previous_release import PREVIOUS_REPORTS, CommitMissing
 
 
 def main(arguments: list[str] | None = None) -> int:
     options = _parser().parse_args(arguments)
-    subject, releases = options.subject, [*trials.RELEASES]
-    if subject:
-        releases = releases[releases.index(subject) + 1 :]
+    if lacking := intended_breaks.unannounced():
+        for entry in lacking:
+            print(f"The changelog's current section lacks `{entry.name}`, for: {entry.subject}")
+        return 1
+    subject = options.subject
 
     def drawn(name: str, corpus: Callable[[random.Random], Iterable], count: int | None) -> list:
         generated = islice(corpus(random.Random(f"{name} {options.seed}")), count)
@@ -54,7 +57,7 @@ def main(arguments: list[str] | None = None) -> int:
     ]
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
     measured = drawn("workloads", workloads, options.workloads)
-    examine = partial(trials.examine, releases, subject, options.cache, options.samples)
+    examine = partial(trials.examine, subject, options.cache, options.samples)
     class_path_of(LTS, with_apoc=True)  # one download for all processes
     # Schedules mostly wait, and workloads count CPU time, so both can run beside the cases.
     with ProcessPoolExecutor(3, get_context("spawn")) as pool:
@@ -63,18 +66,17 @@ def main(arguments: list[str] | None = None) -> int:
         second_half = pool.submit(examine, cases=cases[1::2])
         findings = examine(cases=cases[::2])
         findings.update(second_half.result())
-        last = releases[0], trials.RELEASES[releases[0]]
         if subject is None and re.search(options.only, "operations: "):
-            findings.update(operations.examine(*last))
+            findings.update(operations.examine())
         if subject is None and re.search(options.only, "exports: "):
-            findings.update(exports.examine(*last, options.seed))
+            findings.update(exports.examine(options.seed))
         if subject is None and re.search(options.only, "roles: "):
             scripts = islice(role_scripts.scripts(random.Random(options.seed)), options.roles)
-            findings.update(role_scripts.examine(*last, [*scripts]))
+            findings.update(role_scripts.examine([*scripts]))
         for examined in beside:
             findings.update(examined.result())
     print(
-        f"compared {subject or 'the working tree'} with {', '.join(releases)} and Neo4j {LTS}:"
+        f"compared {subject or 'the working tree'} with {PREVIOUS_REPORTS} and Neo4j {LTS}:"
         f" seed {options.seed}, {len(cases):,} cases, {len(schedules):,} schedules,"
         f" {len(measured):,} workloads",
         *findings.lines(),
@@ -91,7 +93,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     option = parser.add_argument
     option("--seed", type=int, default=0, help="decides the statements and schedules")
-    option("--subject", choices=[*trials.RELEASES][:-1], help="check this, not the working tree")
+    option("--subject", metavar="COMMIT", help="check this, not the working tree")
     option("--count", type=int, default=400, help="distinct texts from the oracle's corpora")
     option("--overwrites", type=int, default=800, help="statements with several write clauses")
     option("--merges", type=int, default=100, help="statements that merge repeated keys")

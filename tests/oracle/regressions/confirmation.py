@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-__all__ = ["CONFLICT", "DEVIATIONS_MIN", "Deviation", "Findings", "Trial", "against_all", "tallied"]
+from tests.oracle.regressions.intended_breaks import Break, break_of
 
-CONFLICT: Final = "listed conflict, "
-"""Begins the kind of a deviation that is counted, but is no regression."""
+__all__ = ["DEVIATIONS_MIN", "Deviation", "Findings", "Trial", "against_all", "tallied"]
+
 DEVIATIONS_MIN: Final = 12
 _RUNS_PER_DEVIATION: Final = 6
 """A suspect that deviates more rarely is given up, which bounds the runs."""
@@ -26,9 +26,10 @@ class Deviation(NamedTuple):
 
 
 class Trial(NamedTuple):
-    """A case, schedule or workload, with its endless runs on an earlier release and the subject."""
+    """A case, schedule or workload, with endless runs on the previous release and the subject."""
 
-    release: str
+    subjects: Sequence[str]
+    """Its topic and statements, by which an intended break names it."""
     previous: Iterator
     subject: Iterator
     judge: Callable[[list, list], list[Deviation]]
@@ -44,7 +45,7 @@ class Findings:
         self._samples = samples
         self.confirmed: dict[str, list[Deviation]] = {}
         self.similar: Counter[str] = Counter()
-        self.conflicts: Counter[str] = Counter()
+        self.intended: Counter[Break] = Counter()
         self.unconfirmed: list[Deviation] = []
 
     def examine(self, trial: Trial) -> None:
@@ -53,10 +54,13 @@ class Findings:
             if len(previous) < len(subject):
                 previous.append(next(trial.previous))
                 continue
+            if intended := break_of(trial.subjects):
+                self.intended[intended] += 1
+                return
             new = [suspect for suspect in suspects if not self._has_samples(suspect.kind)]
             runs = max((suspect.runs for suspect in new), default=0)
             if runs >= DEVIATIONS_MIN or len(subject) >= runs * _RUNS_PER_DEVIATION:
-                self._add(suspects, trial.release)
+                self._add(suspects)
                 return
             subject.append(next(trial.subject))
 
@@ -64,11 +68,12 @@ class Findings:
         for kind, found in other.confirmed.items():
             self.confirmed.setdefault(kind, []).extend(found)
         self.similar += other.similar
-        self.conflicts += other.conflicts
+        self.intended += other.intended
         self.unconfirmed += other.unconfirmed
 
     def lines(self) -> Iterator[str]:
-        yield from (f"{kind}: {count}" for kind, count in sorted(self.conflicts.items()))
+        for (subject, name), count in sorted(self.intended.items()):
+            yield f"intended, see `{name}` in the changelog: {subject} ({count})"
         for suspect in self.unconfirmed:
             yield f"too rare to confirm, {suspect.kind}"
             yield from (f"  {line}" for line in suspect.lines)
@@ -78,15 +83,9 @@ class Findings:
         yield f"regressions: {len(self.confirmed)} kinds"
 
     def _has_samples(self, kind: str) -> bool:
-        return kind.startswith(CONFLICT) or len(self.confirmed.get(kind, ())) >= self._samples
+        return len(self.confirmed.get(kind, ())) >= self._samples
 
-    def _add(self, suspects: list[Deviation], release: str) -> None:
-        self.conflicts.update(kind for kind, _, _ in suspects if kind.startswith(CONFLICT))
-        suspects = [
-            Deviation(kind, runs, [f"against {release}:", *lines])
-            for kind, runs, lines in suspects
-            if not kind.startswith(CONFLICT)
-        ]
+    def _add(self, suspects: list[Deviation]) -> None:
         rare = []
         for suspect in suspects:
             if self._has_samples(suspect.kind):

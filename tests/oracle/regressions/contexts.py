@@ -66,7 +66,7 @@ def placed(
 
 
 def without_plugin(case: Case) -> Case:
-    """Return the equivalent case for Neo4j, and for a release that has no plugins."""
+    """Return the equivalent case for Neo4j, which lacks the plugin."""
     statements = (s._replace(text=s.text.replace(_PLUGIN, _DO_IT)) for s in case.statements)
     return case._replace(statements=tuple(statements))
 

@@ -1,4 +1,4 @@
-"""The rules that define a regression of a workload, against each of the last two releases.
+"""The rules that define a regression of a workload.
 
 1. The subject takes less than twice the server's CPU time. The cheapest runs are compared, since
    noise and cold caches only add time.

@@ -1,6 +1,6 @@
 """A program that uses the pytest fixture and ``KotobaCluster``, and prints what it sees as JSON.
 
-It runs with the last release too, so it imports only public names.
+It runs with the previous release too, so it imports only public names.
 """
 
 import asyncio

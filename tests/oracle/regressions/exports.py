@@ -1,4 +1,4 @@
-"""Compares exports of one random graph with a release's, at each stage of a rolling upgrade."""
+"""Compares exports of one random graph with the previous release's, throughout an upgrade."""
 
 import random
 import subprocess
@@ -9,16 +9,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-import httpx
-
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.app.cli.export_graphs import file_content, statements
 from tests.documents import ROOT
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.operations import differences
-from tests.previous_release import COMMITS, extract, python_path, start_from
-from tests.waiting import eventually
+from tests.previous_release import PREVIOUS, extract, python_path, start_from
 
 __all__ = ["examine"]
 
@@ -31,18 +28,10 @@ _EXPORTS: Final = (
 )
 
 
-def examine(release: str, commit: str, seed: int) -> Findings:
-    """Also upgrade from 0.7.0, whose servers lack record pages, so that an export falls back."""
-    findings = Findings(1)
-    for earlier, its_commit in {release: commit, "0.7.0": COMMITS["0.7.0"]}.items():
-        findings.update(_examine_upgrade(earlier, its_commit, seed))
-    return findings
-
-
-def _examine_upgrade(release: str, commit: str, seed: int) -> Findings:
+def examine(seed: int) -> Findings:
     findings = Findings(1)
     with closing(LocalCluster(3, options={"partition_count": 4})) as cluster:
-        source, url = extract(commit, cluster.folder / "source"), cluster.urls[0]
+        source, url = extract(PREVIOUS, cluster.folder / "source"), cluster.urls[0]
         _, current = start_from(source, cluster)
         cluster.start()
         cluster.wait_settled(_PATIENCE_S)
@@ -54,7 +43,7 @@ def _examine_upgrade(release: str, commit: str, seed: int) -> Findings:
         def compare(kind: str, command_source: Path) -> None:
             found = differences(expected, _export(command_source, url))
             if lines := [line[:400] for line in islice(found, 5)]:
-                findings.confirmed[kind] = [Deviation(kind, 1, [f"against {release}:", *lines])]
+                findings.confirmed[kind] = [Deviation(kind, 1, lines)]
 
         def upgrade(*names: str) -> None:
             for name in names:
@@ -66,15 +55,9 @@ def _examine_upgrade(release: str, commit: str, seed: int) -> Findings:
         upgrade("node1")
         compare("exports during an upgrade", ROOT)
         upgrade("node2", "node3")
-        eventually(lambda: all(map(_serves_record_pages, cluster.urls)), _PATIENCE_S)
         compare("exports after an upgrade", ROOT)
         compare("exports by the release's command", source)
     return findings
-
-
-def _serves_record_pages(url: str) -> bool:
-    route = f"{url}/v1/archive?partition=0&records=nodes"
-    return httpx.get(route, trust_env=False, timeout=_PATIENCE_S).is_success
 
 
 def _export(source: Path, url: str) -> dict[str, Any]:

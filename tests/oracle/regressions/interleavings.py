@@ -13,14 +13,14 @@ from tests.oracle.cases import Graph
 from tests.oracle.schedules import COMMIT, ROLLBACK, Batch, Begin, Idle, Schedule, Step
 from tests.oracle.templates import chosen, lines
 
-__all__ = ["IDLE_S", "SERVER_OPTIONS", "schedules"]
+__all__ = ["SERVER_OPTIONS", "schedules"]
 
 _SLOTS: Final = 40
 SERVER_OPTIONS: Final = {"inflight_requests_max": _SLOTS}
 """One batch can take all slots, as four of the largest do by default."""
 _USERS: Final = 250
 _SHARED: Final = 3
-IDLE_S: Final = 6
+_IDLE_S: Final = 6
 """Long enough for a waiter to pass an idle holder."""
 _IDLE_EVERY: Final = 25
 _BATCH_EVERY: Final = 4
@@ -165,7 +165,7 @@ def _mixed(chance: random.Random) -> Iterator[Schedule]:
         steps = _interleaved(chance, programs)
         if number % _IDLE_EVERY == 0:
             end = max(index for index, step in enumerate(steps) if step.client == "a")
-            steps.insert(end, Step("a", Idle(IDLE_S)))
+            steps.insert(end, Step("a", Idle(_IDLE_S)))
         yield Schedule(tuple(steps), _GRAPH, topic)
 
 

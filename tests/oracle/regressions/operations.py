@@ -1,9 +1,10 @@
-"""Compares what drivers, probes, log shippers and plugins get from servers with equal settings.
+"""Compares what drivers, probes, log shippers, plugins and imports get from both releases.
 
 ``embedding_program.py`` adds the pytest fixture, and the parameters of an embedded server.
 
 The working tree may add fields to a document, but not lose or change one. Values that differ
-between two runs, such as times and ports, are compared by their form.
+between two runs, such as times and ports, are compared by their form. A probe that
+``intended_breaks.py`` lists must differ.
 """
 
 import json
@@ -21,11 +22,12 @@ import neo4j
 from tests.documents import ROOT
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.contexts import PLUGINS
+from tests.oracle.regressions.intended_breaks import break_of
 from tests.oracle.runs import bolt_url_of, kotoba_cluster
-from tests.previous_release import extract, python_path
+from tests.previous_release import PREVIOUS, extract, python_path
 from tests.waiting import eventually
 
-__all__ = ["differences", "examine"]
+__all__ = ["compare", "differences", "examine"]
 
 _PROBES: Final = ("/", "/livez", "/readyz", "/readyz/caught-up", "/v1/health")
 _ROUTING: Final = [
@@ -52,6 +54,23 @@ _CALLS: Final = (
         for kind in ("FUNCTIONS", "PROCEDURES")
     ),
 )
+_INTEGERS: Final = (
+    *("-9223372036854775808", "-9223372036854775808.0", "-9223372036854775808.5"),
+    *("9223372036854775807", "9223372036854775808", "١٢", "٩٢٢٣٣٧٢٠٣٦٨٥٤٧٧٥٨٠٨"),
+)
+_STATEMENTS: Final = (
+    *(f"RETURN toInteger('{text}')" for text in _INTEGERS),
+    "ALTER DBMS SET COMPATIBILITY LEVEL '0.5'",
+)
+_LISTINGS: Final = [
+    f"SHOW {kind}{columns}" for kind in ("FUNCTIONS", "PROCEDURES") for columns in ("", " YIELD *")
+]
+_CSV: Final = "name,city\nRenée Müller,Besançon\nJosé Peña,Málaga\nZoë Lefèvre,Orléans\n"
+_IMPORTS: Final = (
+    *("utf-8.csv", "utf-8-sig.csv", "utf-16.csv", "cp1252.csv"),
+    *("cp1252.csv --encoding=cp1252", "utf-16-le.csv --encoding=utf-16-le"),
+)
+"""Arguments of ``kotoba import``. Each file is named after its encoding."""
 _LOGGED: Final = (
     "RETURN 'https://ada:secret@files.example/a?b=c', 1.5 // comment",
     "ALTER USER absent SET PASSWORD 'correct horse'",
@@ -60,13 +79,27 @@ _LOGGED: Final = (
 _VOLATILE: Final = ("time", "elapsedTimeMs", "source", "transactionId", "version")
 
 
-def examine(release: str, commit: str) -> Findings:
-    """Compare the working tree with a release that has plugins and a query log."""
+def examine() -> Findings:
+    with TemporaryDirectory() as folder:
+        before = _observe(PREVIOUS, extract(PREVIOUS, Path(folder)))
+    return compare(before, _observe(None, ROOT))
+
+
+def compare(before: dict[str, dict[str, Any]], after: dict[str, dict[str, Any]]) -> Findings:
+    """Judge the outcome of each probe of each kind, on the previous release and on this tree."""
     findings = Findings(1)
-    before, after = (_observe(source) | _observe_embedding(source) for source in (commit, None))
-    for kind in before:
-        if lines := [*differences(before[kind], after[kind])]:
-            findings.confirmed[kind] = [Deviation(kind, 1, [f"against {release}:", *lines])]
+    for kind, outcomes in before.items():
+        lines = []
+        for probe, outcome in outcomes.items():
+            changes = [*differences({probe: outcome}, after[kind])]
+            if not (intended := break_of([probe])):
+                lines += changes
+            elif changes:
+                findings.intended[intended] += 1
+            else:
+                lines.append(f"[{probe!r}] is listed as an intended break, but is unchanged")
+        if lines:
+            findings.confirmed[kind] = [Deviation(kind, 1, lines)]
     return findings
 
 
@@ -84,7 +117,7 @@ def differences(before: Any, after: Any, path: str = "") -> Iterator[str]:
         yield f"{path} was {before!r}, and is {after!r}"
 
 
-def _observe(commit: str | None) -> dict[str, Any]:
+def _observe(commit: str | None, source: Path) -> dict[str, dict[str, Any]]:
     with (
         TemporaryDirectory() as logs,
         kotoba_cluster(commit, plugins_dir=PLUGINS, query_log_dir=logs) as cluster,
@@ -96,18 +129,40 @@ def _observe(commit: str | None) -> dict[str, Any]:
             "routing tables": {text: _result(session, text) for text in _ROUTING},
             "plugins": {text: repr(_result(session, text)) for text in _CALLS},
             "probes": {path: _document(http.get(path)) for path in _PROBES},
-            "query log": _log_records(session, http, Path(logs, "node1.jsonl")),
+            "query log": {"records": _log_records(session, http, Path(logs, "node1.jsonl"))},
+            "statements": {text: _result(session, text) for text in _STATEMENTS},
+            "columns": {text: _columns(session, text) for text in _LISTINGS},
+            "imports": {
+                f"import {words}": _imported(session, source, cluster.urls[0], *words.split())
+                for words in _IMPORTS
+            },
         }
         text = json.dumps(observed).replace(cluster.nodes["node1"].bolt_address, "BOLT")
-        return json.loads(text.replace(cluster.urls[0], "HTTP"))
+    return json.loads(text.replace(cluster.urls[0], "HTTP")) | _observe_embedding(source)
 
 
-def _observe_embedding(commit: str | None) -> dict[str, Any]:
+def _observe_embedding(source: Path) -> dict[str, Any]:
     program = Path(__file__).with_name("embedding_program.py")
-    with TemporaryDirectory() as extracted, TemporaryDirectory() as folder:
-        source = ROOT if commit is None else extract(commit, extracted)
+    with TemporaryDirectory() as folder:
         command = ["env", python_path(source), sys.executable, "-P", program]
         return json.loads(subprocess.check_output(command, cwd=folder, timeout=300))
+
+
+def _imported(session: neo4j.Session, source: Path, url: str, file: str, *options: str) -> object:
+    """Return the exit code of the command line of ``source``, and what it has stored."""
+    command = ["env", python_path(source), Path(sys.executable).with_name("kotoba"), f"--url={url}"]
+    command += ["import", "--again", f"--nodes=Imported={file}", *options]
+    with TemporaryDirectory() as folder:
+        Path(folder, file).write_text(_CSV, encoding=Path(file).stem)
+        done = subprocess.run(command, cwd=folder, capture_output=True, timeout=300, check=False)
+    stored = session.run("MATCH (n:Imported) RETURN n.name, n.city ORDER BY n.name").values()
+    session.run("MATCH (n:Imported) DELETE n").consume()
+    return {"exit code": done.returncode, "stored": stored}
+
+
+def _columns(session: neo4j.Session, text: str) -> dict[str, int]:
+    """Return the place of each column."""
+    return {name: place for place, name in enumerate(session.run(text).to_eager_result().keys)}
 
 
 def _result(session: neo4j.Session, text: str) -> object:

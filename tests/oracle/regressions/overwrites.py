@@ -6,16 +6,14 @@ its plan. The corpus therefore serves only to find changes between releases.
 """
 
 import random
-import re
 from collections.abc import Iterator
-from itertools import product
 from typing import Final
 
 from tests.oracle.cases import Case, Graph, single
 from tests.oracle.regressions.contexts import CONTEXTS, placed
 from tests.oracle.templates import chosen, lines
 
-__all__ = ["cases", "with_ties_broken"]
+__all__ = ["cases"]
 
 _IDS: Final = range(7)
 _CHAIN: Final = (
@@ -143,19 +141,6 @@ def cases(chance: random.Random) -> Iterator[Case]:
             clauses.insert(max(place, 1), _BETWEEN[feature])
         rows = chosen(chance, chance.choice(_STARTS[order]))
         yield _case(chance, rows, chosen(chance, " ".join(clauses)), f"{order}, {feature}")
-
-
-def with_ties_broken(text: str) -> Iterator[str]:
-    """Yield variants of a statement that sort the ties of its first collected list.
-
-    A node keeps what its last writer wrote, so it suffices that each row ends its tie once, as far
-    from its neighbours as possible. The opposite orders serve a list that is then reversed.
-    """
-    rows, collect, rest = text.partition(" WITH collect(")
-    keys = re.findall(r"ORDER BY (e\.at|x\.id(?: [/%] \d)?(?: DESC)?)", rows)
-    for direction, last in product(("ASC", "DESC"), _IDS):
-        tie_breakers = f"x.id = {last} {direction}", f"abs(x.id - {last}) {direction}", "x.id"
-        yield f"{rows} WITH * ORDER BY {', '.join([*keys, *tie_breakers])}{collect}{rest}"
 
 
 def _case(chance: random.Random, rows: str, writes: str, topic: str) -> Case:

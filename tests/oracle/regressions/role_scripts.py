@@ -1,8 +1,7 @@
 """Checks that an upgrade alone changes nobody's access.
 
-Random role scripts run on the last release and on the working tree. Half of them are in the
-vocabulary of 0.7.0, and run on that release too. Each user must then have the same listings, see
-the same data, and be refused the same requests.
+Random role scripts run on the previous release and on the working tree. Each user must then have
+the same listings, see the same data, and be refused the same requests.
 """
 
 import random
@@ -14,7 +13,7 @@ import httpx
 from tests.oracle.regressions.confirmation import Deviation, Findings
 from tests.oracle.regressions.operations import differences
 from tests.oracle.runs import kotoba_cluster
-from tests.previous_release import COMMITS
+from tests.previous_release import PREVIOUS
 
 __all__ = ["examine", "scripts"]
 
@@ -25,7 +24,7 @@ _ON_DATABASES: Final = ("ACCESS", "INDEX", "CONSTRAINT MANAGEMENT", "ALL")
 _ON_GRAPHS: Final = ("MATCH {*}", "WRITE", "ALL GRAPH PRIVILEGES")
 _ON_ELEMENTS: Final = ("TRAVERSE", "READ {salary}", "READ {*}", "MATCH {name}", "MATCH {*}")
 _ELEMENTS: Final = ("", "NODES *", "NODES Employee", "ELEMENTS Review", "RELATIONSHIPS *")
-_ADDED_IN_0_8: Final = (
+_ACTIONS: Final = (
     "CREATE ON GRAPH * NODES New",
     "DELETE ON GRAPH *",
     "SET PROPERTY {seen} ON HOME GRAPH",
@@ -92,7 +91,7 @@ def scripts(chance: random.Random) -> Iterator[list[str]]:
             *(_command(chance) for _ in range(chance.randrange(7))),
         ]
         if chance.random() < 0.5:
-            script += [_newer_command(chance) for _ in range(chance.randint(1, 4))]
+            script += [_action_command(chance) for _ in range(chance.randint(1, 4))]
         other = chance.choice(("custom", "copied", "copied", chance.choice(_BUILT_IN)))
         yield [*script, "GRANT ROLE custom TO ada", f"GRANT ROLE {other} TO ada"]
 
@@ -109,29 +108,18 @@ def _command(chance: random.Random) -> str:
     return f"{verb} {privilege} {'FROM' if 'REVOKE' in verb else 'TO'} {role}"
 
 
-def _newer_command(chance: random.Random) -> str:
+def _action_command(chance: random.Random) -> str:
     verb, role = chance.choice(("GRANT", "DENY")), chance.choice(("copied", "custom"))
-    return f"{verb} {chance.choice(_ADDED_IN_0_8)} TO {role}"
+    return f"{verb} {chance.choice(_ACTIONS)} TO {role}"
 
 
-def examine(release: str, commit: str, drawn: list[list[str]]) -> Findings:
-    older = [
-        script
-        for script in drawn
-        if not any(privilege in command for command in script for privilege in _ADDED_IN_0_8)
-    ]
-    findings = _compare(release, commit, drawn)
-    findings.update(_compare("0.7.0", COMMITS["0.7.0"], older))
-    return findings
-
-
-def _compare(release: str, commit: str, drawn: list[list[str]]) -> Findings:
+def examine(drawn: list[list[str]]) -> Findings:
     findings = Findings(1)
     for script, *outcomes in zip(
-        drawn, _observe(commit, drawn), _observe(None, drawn), strict=True
+        drawn, _observe(PREVIOUS, drawn), _observe(None, drawn), strict=True
     ):
         if lines := [*differences(*outcomes)]:
-            report = [f"against {release}:", *script, *lines]
+            report = [*script, *lines]
             findings.confirmed.setdefault("access", [Deviation("access", len(script), report)])
     return findings
 

@@ -6,10 +6,7 @@
 3. As an exception to 1, a transaction may fail with ``Outdated`` if the previous release gave it
    other results than Neo4j, or stored another graph.
 
-Each earlier release is "the previous release" in turn. ``schedule_conflicts.py`` lists where two of
-them cannot both be matched.
-
-Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must end as the last
+Neo4j cannot run a JSON batch. The subject must then not begin to wait, and must end as the previous
 release does: on this schedule, or with one client after the other, which corrects a wrong result.
 """
 
@@ -18,8 +15,7 @@ from functools import partial
 from itertools import permutations
 from typing import Final
 
-from tests.oracle.regressions.confirmation import CONFLICT, Deviation, against_all
-from tests.oracle.regressions.schedule_conflicts import Suspect, conflict_of
+from tests.oracle.regressions.confirmation import Deviation, against_all
 from tests.oracle.report import only_in
 from tests.oracle.schedules import Event, Idle, Schedule, Trace
 
@@ -29,15 +25,14 @@ _WIDTH: Final = 200
 
 
 def judge(
-    schedule: Schedule, release: str, neo4j: Trace, previous: list[Trace], subject: list[Trace]
+    schedule: Schedule, neo4j: Trace, previous: list[Trace], subject: list[Trace]
 ) -> list[Deviation]:
-    compare = partial(_regressions, schedule, release, neo4j)
+    compare = partial(_regressions, schedule, neo4j)
     return against_all(compare, previous or [neo4j], subject)
 
 
 def judge_without_neo4j(
     schedule: Schedule,
-    release: str,
     serial: Callable[[], Iterable[Trace]],
     previous: list[Trace],
     subject: list[Trace],
@@ -45,7 +40,7 @@ def judge_without_neo4j(
     """``serial`` returns the previous release's :func:`serial_traces`."""
     if not previous:
         return [Deviation("not compared yet", 0, ())]
-    return against_all(partial(_changes, schedule, release, serial), previous, subject)
+    return against_all(partial(_changes, schedule, serial), previous, subject)
 
 
 def serial_traces(schedule: Schedule, run: Callable[[Schedule], Trace]) -> Iterator[Trace]:
@@ -61,7 +56,7 @@ def serial_traces(schedule: Schedule, run: Callable[[Schedule], Trace]) -> Itera
 
 
 def _regressions(
-    schedule: Schedule, release: str, neo4j: Trace, previous: Trace, subject: Trace
+    schedule: Schedule, neo4j: Trace, previous: Trace, subject: Trace
 ) -> dict[str, list[str]]:
     found = {}
     if (index := _common_events(previous, subject)) < _common_events(previous, neo4j):
@@ -70,12 +65,11 @@ def _regressions(
             found[_aspect(expected, actual)] = _contrast(expected, actual)
     if previous.ending == neo4j.ending:
         found = _other_ending(previous, subject) | found
-    return _classified(Suspect("", schedule, release, neo4j, previous, subject), found)
+    return _reported(schedule, found)
 
 
 def _changes(
     schedule: Schedule,
-    release: str,
     serial: Callable[[], Iterable[Trace]],
     previous: Trace,
     subject: Trace,
@@ -88,18 +82,7 @@ def _changes(
         expected, actual = previous.events[index], subject.events[index]
         if actual.waits and actual.step not in previous.waited:
             found["waits"] = _contrast(expected, actual)
-    return _classified(Suspect("", schedule, release, reference, previous, subject), found)
-
-
-def _classified(suspect: Suspect, found: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Name each aspect in ``found`` as a listed conflict, or else as a kind of regression."""
-    conflicts, regressions = {}, {}
-    for aspect, lines in found.items():
-        if name := conflict_of(suspect._replace(aspect=aspect)):
-            conflicts[CONFLICT + name] = lines
-        else:
-            regressions[aspect] = lines
-    return _reported(suspect.schedule, regressions) | conflicts
+    return _reported(schedule, found)
 
 
 def _common_events(trace: Trace, other: Trace) -> int:

@@ -3,9 +3,6 @@
 1. Where the previous release agrees with Neo4j, the subject must agree.
 2. If the previous release stores one result on equal graphs with different CIDs, so must the
    subject, although it may be another one.
-
-Each earlier release is "the previous release" in turn. ``statement_conflicts.py`` has the
-exceptions.
 """
 
 from functools import partial
@@ -14,8 +11,7 @@ from typing import Final
 from tests.oracle.cases import Case
 from tests.oracle.comparison import differences
 from tests.oracle.database import Outcome
-from tests.oracle.regressions.confirmation import CONFLICT, Deviation, against_all, tallied
-from tests.oracle.regressions.statement_conflicts import Reruns, Suspect, conflict_of
+from tests.oracle.regressions.confirmation import Deviation, against_all, tallied
 from tests.oracle.report import described, only_in
 
 __all__ = ["judge"]
@@ -26,20 +22,10 @@ _WIDTH: Final = 300
 
 
 def judge(
-    case: Case,
-    release: str,
-    neo4j: Outcome,
-    reruns: Reruns,
-    previous: list[Outcome],
-    subject: list[Outcome],
+    case: Case, neo4j: Outcome, previous: list[Outcome], subject: list[Outcome]
 ) -> list[Deviation]:
     disagreements = against_all(partial(_disagreements, case, neo4j), previous or [neo4j], subject)
-    deviations = []
-    for found in (*disagreements, *_instability(case, previous, subject)):
-        suspect = Suspect(found.kind.partition(":")[0], case, release, neo4j, subject, reruns)
-        conflict = conflict_of(suspect) if previous else None
-        deviations.append(found._replace(kind=CONFLICT + conflict) if conflict else found)
-    return deviations
+    return disagreements + _instability(case, previous, subject)
 
 
 def _disagreements(

@@ -1,4 +1,4 @@
-"""Runs schedules on real servers, and finds known regressions between two releases."""
+"""Runs schedules on real servers, and finds the known faults of two commits."""
 
 import re
 
@@ -16,6 +16,8 @@ from tests.previous_release import CommitMissing
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
+FAULTY_WRITES, FAULTY_JOINS = "451635f", "56c57f4"
+"""Commits with faults that the previous release does not have."""
 COUNTER = Graph(
     ("CREATE (:Counter {id: 1, n: 0})",),
     ("CREATE CONSTRAINT counter_id FOR (c:Counter) REQUIRE c.id IS UNIQUE",),
@@ -57,15 +59,10 @@ def test_the_tester_sees_who_waits(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("release", "options", "kinds"),
+    ("commit", "options", "kinds"),
     [
         (
-            "0.6.0",
-            ["--only", "^overwrites: rows without an order, plain writes$|^schedules: scan$"],
-            ["graph: ", "waits: "],
-        ),
-        (
-            "0.7.0",
+            FAULTY_WRITES,
             [
                 "--only",
                 "^overwrites: (.*plain writes, in iterate|a list with ties, plain writes$)"
@@ -79,7 +76,7 @@ def test_the_tester_sees_who_waits(tmp_path):
             ],
         ),
         (
-            "0.8.0",
+            FAULTY_JOINS,
             [
                 "--workloads=8",
                 "--only",
@@ -90,16 +87,16 @@ def test_the_tester_sees_who_waits(tmp_path):
         # The last of these joins takes ten times the CPU. The others are so near the limit of two
         # that noise decides.
         (
-            "0.8.0",
+            FAULTY_JOINS,
             ["--workloads=31", "--only", "a join after a procedure, 200 items"],
             ["CPU time: a join after a procedure, 200 items"],
         ),
     ],
 )
 @pytest.mark.timeout(1800)  # twelve runs confirm each finding, and other stages share the cores
-def test_the_regressions_of_a_release_are_found(release, options, kinds, tmp_path, capsys):
+def test_the_regressions_of_a_commit_are_found(commit, options, kinds, tmp_path, capsys):
     try:
-        assert main(["--subject", release, "--schedules=60", f"--cache={tmp_path}", *options]) == 1
+        assert main(["--subject", commit, "--schedules=60", f"--cache={tmp_path}", *options]) == 1
     except Neo4jMissing as error:
         missing("maven", str(error))
     except CommitMissing as error:

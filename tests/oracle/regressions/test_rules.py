@@ -15,6 +15,7 @@ from tests.oracle.regressions import (
     contexts,
     copied_values,
     cost_rules,
+    intended_breaks,
     interleavings,
     overwrites,
     repeated_keys,
@@ -23,6 +24,7 @@ from tests.oracle.regressions import (
 )
 from tests.oracle.regressions.confirmation import DEVIATIONS_MIN, Findings, Trial
 from tests.oracle.regressions.cost_rules import Cost
+from tests.oracle.regressions.intended_breaks import Break, subjects_of
 from tests.oracle.regressions.workloads import Workload, workloads
 from tests.oracle.schedules import COMMIT, Batch, Begin, Event, Idle, Schedule, Step, Trace
 
@@ -37,8 +39,8 @@ def stored(value, **answer):
 def examined(neo4j, previous, subject, findings=None):
     """Each release is an iterable of its outcomes, which is repeated."""
     findings = findings or Findings(samples=1)
-    judge = partial(statement_rules.judge, CASE, "0.6.0", neo4j, None)
-    findings.examine(Trial("0.6.0", cycle(previous), cycle(subject), judge, first_runs=3))
+    judge = partial(statement_rules.judge, CASE, neo4j)
+    findings.examine(Trial(subjects_of(CASE), cycle(previous), cycle(subject), judge, first_runs=3))
     return findings
 
 
@@ -68,6 +70,15 @@ def test_a_listed_difference_excuses_no_regression():
     assert [*map(subject_of, differences(CASE, neo4j, listed))] == ["Counters"]
     assert [*examined(neo4j, [neo4j], [listed]).confirmed] == ["counters"]
     assert not examined(neo4j, [listed], [listed]).confirmed
+
+
+@pytest.mark.parametrize(
+    ("subject", "kinds"), [(CASE.statements[0].text, []), ("UNWIND $rows", ["graph"])]
+)
+def test_an_intended_break_excuses_only_what_it_names(monkeypatch, subject, kinds):
+    monkeypatch.setattr(intended_breaks, "BREAKS", (Break(subject, "SET"),))
+    findings = examined(stored(1), [stored(1)], [stored(2)])
+    assert ([*findings.confirmed], findings.intended.total()) == (kinds, 1 - len(kinds))
 
 
 def test_an_older_difference_excuses_only_its_own_aspect():
@@ -153,9 +164,7 @@ FAILS, STALE = {"error": OUTDATED}, {"rows": [["stale"]]}
     ],
 )
 def test_a_schedule_is_judged_by_three_parties(neo4j, previous, subject, expected):
-    assert (
-        aspects(schedule_rules.judge(SCHEDULE, "0.6.0", neo4j, [previous], [subject])) == expected
-    )
+    assert aspects(schedule_rules.judge(SCHEDULE, neo4j, [previous], [subject])) == expected
 
 
 @pytest.mark.parametrize(
@@ -171,22 +180,9 @@ def test_a_schedule_is_judged_by_three_parties(neo4j, previous, subject, expecte
     ],
 )
 def test_a_batch_ends_as_before_or_as_in_a_serial_order(previous, subject, expected):
-    judge = partial(schedule_rules.judge_without_neo4j, SCHEDULE, "0.7.0", lambda: [trace()])
+    judge = partial(schedule_rules.judge_without_neo4j, SCHEDULE, lambda: [trace()])
     assert judge([], [subject]), "the previous release must run"
     assert aspects(judge([previous], [subject])) == expected
-
-
-def test_a_listed_conflict_is_counted_and_excuses_nothing_else():
-    def findings_of(subject):
-        findings = Findings(samples=1)
-        judge = partial(schedule_rules.judge, SCHEDULE, "0.5.0", trace())
-        findings.examine(
-            Trial("0.5.0", cycle([trace("old", ended=FAILS)]), cycle([subject]), judge)
-        )
-        return findings.conflicts.total(), [*findings.confirmed]
-
-    assert findings_of(trace(waits=True)) == (1, [])
-    assert findings_of(trace(waits=True, written=FAILS)) == (0, ["waits: topic"])
 
 
 @pytest.mark.parametrize(
@@ -204,7 +200,7 @@ def test_a_listed_conflict_is_counted_and_excuses_nothing_else():
 def test_twice_the_cpu_time_is_a_regression_if_it_repeats(previous, subject, kinds):
     findings = Findings(samples=1)
     judge = partial(cost_rules.judge, Workload(Batch([]), Graph(), "topic"))
-    findings.examine(Trial("0.7.0", cycle(previous), cycle(subject), judge, first_runs=2))
+    findings.examine(Trial(["topic"], cycle(previous), cycle(subject), judge, first_runs=2))
     assert [*findings.confirmed] == kinds
 
 

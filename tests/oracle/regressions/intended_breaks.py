@@ -1,0 +1,41 @@
+"""The differences from the previous release that this one intends, and its changelog announces.
+
+An entry without its name in the changelog's current section fails, so each release begins with an
+empty list.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from tests.documents import ROOT
+from tests.oracle.cases import Case
+
+__all__ = ["BREAKS", "Break", "break_of", "subjects_of", "unannounced"]
+
+
+class Break(NamedTuple):
+    subject: str
+    """A statement's whole text, the topic of generated ones, or a probe of ``operations.py``."""
+    name: str
+    """What the changelog's current section has in backticks."""
+
+
+BREAKS: Final[tuple[Break, ...]] = ()
+
+
+def subjects_of(case: Case) -> tuple[str, ...]:
+    return case.topic, *(statement.text for statement in case.statements)
+
+
+def break_of(subjects: Iterable[str]) -> Break | None:
+    return next(
+        (entry for subject in subjects for entry in BREAKS if entry.subject == subject), None
+    )
+
+
+def unannounced(changelog: str | None = None) -> list[Break]:
+    """Return the entries whose name the first section of the changelog lacks."""
+    changelog = changelog or (ROOT / "CHANGELOG.md").read_text()
+    section = re.split(r"(?m)^## ", changelog)[1]
+    return [entry for entry in BREAKS if f"`{entry.name}`" not in section]
