@@ -1,6 +1,7 @@
 """``python -m tests.oracle.pinned``: judge the results of loaders and migrations, and pin them.
 
-It runs the cases of the record on the working tree, and lists where that differs from 0.8.0.
+It runs the cases of the record on the working tree and the previous release, and lists where they
+differ.
 """
 
 import argparse
@@ -13,7 +14,7 @@ from pathlib import Path
 from benchmarks.neo4j_server import Neo4jMissing
 from tests.oracle.pinned import record
 from tests.oracle.pinned.corpus import cases_of, texts_of
-from tests.oracle.pinned.record import PINNED, RECORD, RELEASES, Entry
+from tests.oracle.pinned.record import PINNED, RECORD, Entry
 from tests.oracle.pinned.rules import BROKEN, UNCHANGED, by_statement, verdicts_of
 from tests.oracle.pinned.sampling import with_pinned, with_references
 from tests.oracle.recording import CACHE
@@ -30,8 +31,7 @@ def main(arguments: list[str] | None = None) -> int:
     else:
         cases = cases_of(options.seed, options.count)
         entries = with_references([c for c in cases if _is_chosen(c, options.only)], options.cache)
-    if not options.list:
-        entries = with_pinned(entries, RELEASES.get(options.subject))
+    entries = with_pinned(entries, options.subject)
     found = defaultdict(list)
     for entry, verdict in verdicts_of(entries):
         found[verdict].append(entry)
@@ -71,11 +71,11 @@ def _lines(result: Sequence[Sequence[str]]) -> list[str]:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.oracle.pinned", description=__doc__)
     option = parser.add_argument
-    option("--seed", type=int, help="generate new cases, and ask Neo4j and the releases")
+    option("--seed", type=int, help="generate new cases, and ask Neo4j about them")
     option("--count", type=int, default=3200, help="statements for --seed (default: %(default)s)")
     option("--only", default="", metavar="REGEX", help="select cases by their topic or text")
-    option("--subject", choices=[*RELEASES], help="judge this release, not the working tree")
-    option("--list", action="store_true", help="show the record's changes, and run nothing")
+    option("--subject", metavar="COMMIT", help="judge this commit, not the working tree")
+    option("--list", action="store_true", help="also show the changes that keep the rules")
     option("--samples", type=int, default=3, help="cases shown of each kind (default: %(default)s)")
     option("--write", action="store_true", help=f"replace {RECORD.name}, if no rule is broken")
     option("--cache", type=Path, default=CACHE, help="folder of Neo4j's answers")

@@ -1,4 +1,4 @@
-"""The record: each case with the results of Neo4j, of two releases, and those that are pinned.
+"""The record: each case with the results of Neo4j, and those that are pinned.
 
 The file is JSON Lines under xz. A line has a case, its distinct results, and for each server the
 index of the result of each run.
@@ -12,13 +12,14 @@ from typing import Final, NamedTuple
 
 from tests.oracle.cases import Case, Graph, Statement
 from tests.oracle.pinned.results import Result
+from tests.previous_release import PREVIOUS_REPORTS
 
-__all__ = ["LAST", "NEO4J", "PINNED", "RECORD", "RELEASES", "Entry", "read", "write"]
+__all__ = ["LAST", "NEO4J", "PINNED", "RECORD", "Entry", "read", "write"]
 
 RECORD: Final = Path(__file__).with_name("record.jsonl.xz")
 NEO4J: Final = "Neo4j"
-LAST: Final = "0.8.0"
-RELEASES: Final = {"0.7.0": "451635f", LAST: "56c57f4"}
+LAST: Final = PREVIOUS_REPORTS
+"""The previous release, whose results are compared but not recorded."""
 PINNED: Final = "pinned"
 """The working tree, when the record was written."""
 
@@ -39,11 +40,9 @@ def write(entries: Iterable[Entry], path: Path = RECORD) -> None:
 
 
 def _encoded(entry: Entry) -> list:
-    case, results = (
-        entry.case,
-        list(dict.fromkeys(run for runs in entry.runs.values() for run in runs)),
-    )
-    indexes = {server: [*map(results.index, runs)] for server, runs in entry.runs.items()}
+    case, kept = entry.case, {server: entry.runs[server] for server in (NEO4J, PINNED)}
+    results = list(dict.fromkeys(run for runs in kept.values() for run in runs))
+    indexes = {server: [*map(results.index, runs)] for server, runs in kept.items()}
     statements = [(text, parameters) for text, parameters, _ in case.statements]
     return [case.topic, case.graph, statements, results, indexes]
 

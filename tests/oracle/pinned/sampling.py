@@ -14,11 +14,12 @@ from typing import Final
 from benchmarks.neo4j_server import LTS
 from tests.oracle.cases import Case
 from tests.oracle.database import connected
-from tests.oracle.pinned.record import LAST, NEO4J, PINNED, RELEASES, Entry
-from tests.oracle.pinned.results import Result, Runner
+from tests.oracle.pinned.record import LAST, NEO4J, PINNED, Entry
+from tests.oracle.pinned.results import Runner
 from tests.oracle.pinned.rules import BROKEN, UNCHANGED, by_statement, verdict_of
 from tests.oracle.recording import Recording
 from tests.oracle.runs import by_graph, kotoba_server, record
+from tests.previous_release import PREVIOUS
 
 __all__ = ["with_pinned", "with_references"]
 
@@ -29,24 +30,18 @@ _RUNS_IF_BROKEN: Final = 12
 
 
 def with_references(cases: Sequence[Case], recordings: Path) -> list[Entry]:
-    """Ask Neo4j and the releases. The folder ``recordings`` keeps Neo4j's answers."""
-    with (
-        ProcessPoolExecutor(len(RELEASES), get_context("spawn")) as pool,
-        closing(Recording(recordings, LTS, with_apoc=True)) as recording,
-    ):
+    """Ask Neo4j. The folder ``recordings`` keeps its answers."""
+    with closing(Recording(recordings, LTS, with_apoc=True)) as recording:
         record(cases, recording, with_new_ids=True)
-        pending = {release: pool.submit(_first_runs, release, cases) for release in RELEASES}
-        with _runner(RELEASES[LAST]) as runner:
-            neo4j = {repr(case): runner.result_of(case, recording.get(case)) for case in cases}
-        runs = {release: future.result() for release, future in pending.items()}
-    return [
-        Entry(case, {NEO4J: [neo4j[key]], **{release: runs[release][key] for release in runs}})
-        for case, key in zip(cases, map(repr, cases), strict=True)
-    ]
+        with _runner(PREVIOUS) as runner:
+            return [
+                Entry(case, {NEO4J: [runner.result_of(case, recording.get(case))]})
+                for case in cases
+            ]
 
 
 def with_pinned(entries: Sequence[Entry], commit: str | None = None) -> list[Entry]:
-    """Return the entries with the results of a commit, or of the working tree, as pinned."""
+    """Add the previous release's results, and pin those of a commit or of the working tree."""
     statements = by_statement(entries)
     with ProcessPoolExecutor(2, get_context("spawn")) as pool:
         halves = pool.map(_pin, (statements[::2], statements[1::2]), (commit, commit))
@@ -54,21 +49,14 @@ def with_pinned(entries: Sequence[Entry], commit: str | None = None) -> list[Ent
     return [pinned[repr(entry.case)] for entry in entries]
 
 
-def _first_runs(release: str, cases: Sequence[Case]) -> dict[str, list[Result]]:
-    with _runner(RELEASES[release]) as runner:
-        return {
-            repr(case): [runner.run(case) for _ in range(_RUNS_MIN)]
-            for case in by_graph(cases, release)
-        }
-
-
 def _pin(statements: list[list[Entry]], commit: str | None) -> list[Entry]:
     by_case = {id(inputs[0].case): inputs for inputs in statements}
     with ExitStack() as stack:
-        commits = {**RELEASES, PINNED: commit}
+        commits = {LAST: PREVIOUS, PINNED: commit}
         runners = {name: stack.enter_context(_runner(commits[name])) for name in commits}
         for case in by_graph([inputs[0].case for inputs in statements], "Kotoba", "statements"):
             for entry in (inputs := by_case[id(case)]):
+                entry.runs[LAST] = [runners[LAST].run(entry.case) for _ in range(_RUNS_MIN)]
                 entry.runs[PINNED] = [runners[PINNED].run(entry.case)]
             for entry in inputs:
                 while lacking := _lacking(entry, inputs):
@@ -80,12 +68,12 @@ def _pin(statements: list[list[Entry]], commit: str | None) -> list[Entry]:
 
 def _lacking(entry: Entry, inputs: Sequence[Entry]) -> list[str]:
     """Return the servers that should run the case again: those whose results may yet vary."""
-    verdict, servers = verdict_of(entry, inputs), [*RELEASES, PINNED]
+    verdict, servers = verdict_of(entry, inputs), (LAST, PINNED)
     steady = [name for name in servers if len({run.stored for run in entry.runs[name]}) == 1]
     if verdict.startswith(BROKEN):
         wanted = dict.fromkeys(steady, _RUNS_IF_BROKEN)
-    elif any(len({*entry.runs[name]}) > 1 for name in (LAST, PINNED)):
-        wanted = {name: _RUNS_IF_VARYING for name in (LAST, PINNED) if name in steady}
+    elif any(len({*entry.runs[name]}) > 1 for name in servers):
+        wanted = dict.fromkeys(steady, _RUNS_IF_VARYING)
     else:
         wanted = {PINNED: 1 if verdict == UNCHANGED else _RUNS_IF_CHANGED}
     return [name for name, count in wanted.items() if len(entry.runs[name]) < count]

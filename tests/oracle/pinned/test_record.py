@@ -1,4 +1,4 @@
-"""Replays the record, and tests that the pinned results keep the rules.
+"""Replays the record, and tests the rules by which its results may change.
 
 If a result differs, ``python -m tests.oracle.pinned --only <topic>`` shows those of all servers.
 """
@@ -10,12 +10,14 @@ import pytest
 
 from cluster_core.cypher.procedures import PROCEDURES
 from tests.fuzz.runs import serving
+from tests.oracle.cases import single
 from tests.oracle.database import connected
 from tests.oracle.pinned import record
 from tests.oracle.pinned.corpus import texts_of
-from tests.oracle.pinned.record import LAST, PINNED
+from tests.oracle.pinned.record import LAST, NEO4J, PINNED, Entry
 from tests.oracle.pinned.results import Result, Runner
-from tests.oracle.pinned.rules import BROKEN, by_statement, verdicts_of
+from tests.oracle.pinned.rules import BROKEN, UNCHANGED, by_statement, verdict_of
+from tests.oracle.regressions import intended_breaks
 from tests.oracle.runs import by_graph
 
 pytestmark = pytest.mark.slow
@@ -27,10 +29,6 @@ SAMPLED = 12
 @pytest.fixture(scope="module")
 def entries():
     return record.read()
-
-
-def broken_topics(entries):
-    return {entry.case.topic for entry, verdict in verdicts_of(entries) if BROKEN in verdict}
 
 
 def differences(entries, url):
@@ -58,23 +56,49 @@ async def test_statements_return_and_store_what_is_pinned(entries, part):
         assert await asyncio.to_thread(differences, entries[part::SAMPLED], url) == []
 
 
-def test_the_pinned_results_keep_the_rules(entries):
+def test_the_record_is_whole(entries):
     assert len(by_statement(entries)) >= 3_000
-    assert broken_topics(entries) == set()
+    assert all(entry.runs[NEO4J] and entry.runs[PINNED] for entry in entries)
 
 
-def test_the_rules_find_the_wrong_results_of_the_last_release(entries):
-    as_released = [e._replace(runs=e.runs | {PINNED: e.runs[LAST]}) for e in entries]
-    assert broken_topics(as_released) >= {
-        "loaders: apoc.merge.node, several links",
-        "migrations: an unsorted list, a selection",
-        "migrations: an unsorted list, flattened groups",
-    }
+def verdict(*results):
+    """Judge the runs of Neo4j, of the previous release and of the working tree."""
+    runs = dict(zip((NEO4J, LAST, PINNED), results, strict=True))
+    entry = Entry(single("CALL p()", topic="topic"), runs)
+    return verdict_of(entry, [entry])
 
 
-def test_only_procedures_that_the_last_release_lacks_count_as_new(entries):
-    new = {entry.case.topic for entry, verdict in verdicts_of(entries) if "is new" in verdict}
-    assert new == {"gds.knn.write"}
+def storing(graphs):
+    return [Result((graph,), ("rows",), ()) for graph in graphs]
+
+
+@pytest.mark.parametrize(
+    ("previous", "pinned", "expected"),
+    [
+        ("n", "n", UNCHANGED),
+        ("x", "x", UNCHANGED),
+        ("x", "n", "stored: now equals Neo4j"),
+        ("xy", "x", "stored: no longer depends on CIDs"),
+        ("n", "x", f"{BROKEN}stored differs from Neo4j, unlike in {LAST}"),
+        ("n", "nx", f"{BROKEN}stored differs from Neo4j, unlike in {LAST}"),
+        ("x", "y", f"{BROKEN}stored differs from {LAST}"),
+        ("x", "xy", f"{BROKEN}stored differs from {LAST}"),
+    ],
+)
+def test_a_result_is_judged_by_three_parties(previous, pinned, expected):
+    """Each letter is the graph of one run, and Neo4j stores "n"."""
+    assert verdict(*map(storing, ("n", previous, pinned))) == expected
+
+
+def test_an_intended_break_may_change_a_result(monkeypatch):
+    monkeypatch.setattr(intended_breaks, "BREAKS", (intended_breaks.Break("topic", "p"),))
+    assert verdict(*map(storing, "nnx")) == "intended, see `p` in the changelog"
+
+
+def test_only_a_procedure_that_both_others_lack_counts_as_new():
+    lacking = [Result((), ("Neo.ClientError.Procedure.ProcedureNotFound",), ())]
+    assert verdict(lacking, lacking, storing("x")) == "a procedure is new"
+    assert verdict(lacking, storing("y"), storing("x")).startswith(BROKEN)
 
 
 def test_the_record_calls_every_procedure_that_writes(entries):
