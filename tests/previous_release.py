@@ -24,9 +24,8 @@ __all__ = [
 PREVIOUS: Final = "9af240f"
 PREVIOUS_REPORTS: Final = "0.9.0"
 PREVIOUS_CLUSTER_VERSION: Final = 13
-COMMITS: Final = {PREVIOUS_REPORTS: PREVIOUS, "0.7.0": "451635f"}
-"""The releases that tests mix with this tree. An upgrade from 0.7.0 raises the cluster version."""
-CLUSTER_VERSIONS: Final = {PREVIOUS_REPORTS: PREVIOUS_CLUSTER_VERSION, "0.7.0": 12}
+COMMITS: Final = {PREVIOUS_REPORTS: PREVIOUS}
+CLUSTER_VERSIONS: Final = {PREVIOUS_REPORTS: PREVIOUS_CLUSTER_VERSION}
 
 
 class CommitMissing(RuntimeError):

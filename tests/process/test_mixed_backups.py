@@ -1,4 +1,4 @@
-"""Tests backups and standbys between this release and earlier ones."""
+"""Tests backups and standbys between this release and the previous one."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Runs this tree's clients against the servers of earlier releases, and theirs against its server.
+"""Runs this tree's clients against the previous release's server, and the other way round.
 
 The programs ``client_calls.py`` and ``client_calls.mjs`` must call every public method of a client.
 """
@@ -19,23 +19,21 @@ from tests.documents import ROOT
 from tests.fuzz.runs import KEY
 from tests.oracle.runs import kotoba_cluster
 from tests.prerequisites import missing
-from tests.previous_release import COMMITS, CommitMissing, extract, python_path
+from tests.previous_release import PREVIOUS, PREVIOUS_REPORTS, CommitMissing, extract, python_path
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
 CALLS = Path(__file__).with_name("client_calls")
-PAIRS = [pair for release in COMMITS for pair in ((VERSION, release), (release, VERSION))]
-REFUSED = {"0.7.0": {"clones": "NotFound: There is nothing at /v1/databases/NAME/clone"}}
-"""For the server of a release, the scenarios that it lacks, each with the client's error."""
+PAIRS = [(VERSION, PREVIOUS_REPORTS), (PREVIOUS_REPORTS, VERSION)]
 
 
 @pytest.fixture(scope="module")
 def sources(tmp_path_factory):
     paths = ("clients/python/kotoba_client", "clients/typescript")
     try:
-        return {VERSION: ROOT} | {
-            release: extract(commit, tmp_path_factory.mktemp(commit), paths)
-            for release, commit in COMMITS.items()
+        return {
+            VERSION: ROOT,
+            PREVIOUS_REPORTS: extract(PREVIOUS, tmp_path_factory.mktemp(PREVIOUS), paths),
         }
     except CommitMissing as error:
         missing("git-history", str(error))
@@ -55,7 +53,8 @@ def url_of(tmp_path_factory, backups):
 
         @cache
         def start(release):
-            return servers.enter_context(kotoba_cluster(COMMITS.get(release), **options)).urls[0]
+            commit = None if release == VERSION else PREVIOUS
+            return servers.enter_context(kotoba_cluster(commit, **options)).urls[0]
 
         yield start
 
@@ -83,7 +82,6 @@ def test_every_method_of_a_client_works_with_the_other_release(
         program = ["env", python_path(home), sys.executable, "-P", CALLS.with_suffix(".py"), kind]
     command = [*program, url_of(server), KEY, name, target]
     report = json.loads(subprocess.check_output(command, cwd=tmp_path))
-    errors = {scenario: error.replace(name, "NAME") for scenario, error in report["errors"].items()}
     assert Path(report["file"]).is_relative_to(home)
-    assert errors == REFUSED.get(server, {})
+    assert report["errors"] == {}
     assert report["uncalled"] == [], f"call these methods in {CALLS.name}"

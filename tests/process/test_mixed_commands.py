@@ -1,4 +1,4 @@
-"""Compares commands, bulk loads and column caches with those of earlier releases."""
+"""Compares commands, bulk loads and column caches with those of the previous release."""
 
 import json
 import re
@@ -92,7 +92,7 @@ def outcomes(source, cluster, database):
     script = "CREATE (:Old)-[:R]->(:Old);\nCREATE ROLE limited;\nCREATE (:Old)"
     found["exit code"], _, error = kotoba(*as_root, "cypher", script, check=False)
     assert "limited" in error
-    found["script"] = error.replace(" (line 2)\n", "\n")
+    found["script"] = error
     _, summary, _ = kotoba(*as_root, "delete", "--label=Old", "--yes")
     return found | {"deletion": re.sub(r"\d+:\d\d", "0:00", summary)}
 
@@ -129,7 +129,7 @@ def test_commands_of_either_release_have_the_same_outcomes(previous_release, tmp
         assert outcomes(previous_release, cluster, "shop") == expected
 
 
-def test_an_import_of_wrapped_properties_stores_what_it_did(release, previous_release, tmp_path):
+def test_an_import_of_wrapped_properties_stores_what_it_did(previous_release, tmp_path):
     cluster = LocalCluster(1, folder=tmp_path / "cluster", options={"partition_count": 1})
 
     def stored(source, db, case):
@@ -143,8 +143,7 @@ def test_an_import_of_wrapped_properties_stores_what_it_did(release, previous_re
     with cluster, Client(cluster.urls[0]) as db:
         cluster.wait_settled(PATIENCE_S)
         for name, case in IMPORTS.items():
-            if release in case.releases:
-                assert stored(ROOT, db, case) == stored(previous_release, db, case) != [], name
+            assert stored(ROOT, db, case) == stored(previous_release, db, case) != [], name
 
 
 def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release, tmp_path):

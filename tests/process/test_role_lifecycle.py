@@ -5,23 +5,28 @@ import secrets
 import httpx
 import pytest
 
-from cluster_core.common.versioning.versions import ACTION_RULES
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.prerequisites import missing
-from tests.previous_release import CommitMissing, extract, start_from
+from tests.previous_release import (
+    PREVIOUS,
+    PREVIOUS_CLUSTER_VERSION,
+    CommitMissing,
+    extract,
+    start_from,
+)
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-RELEASE = "451635f"
+WITHOUT_ACTION_RULES = "451635f"
 """0.7.0, the last release without action rules and aliases."""
 PATIENCE_S = 120.0
 PASSWORD = "correct horse"
 FORBIDDEN = "Neo.ClientError.Security.Forbidden"
 
-RELEASED = (
+FIRST = (
     *(
         f"CREATE USER {name} SET PASSWORD '{PASSWORD}' CHANGE NOT REQUIRED"
         for name in ("ada", "bob", "proxy")
@@ -103,12 +108,15 @@ class Site:
 
     def await_new_version(self):
         def is_raised():
-            return self.send("/v1/status").json()["upgrade"]["cluster_version"] >= ACTION_RULES
+            return (
+                self.send("/v1/status").json()["upgrade"]["cluster_version"]
+                >= PREVIOUS_CLUSTER_VERSION
+            )
 
         eventually(is_raised, PATIENCE_S, "the new cluster version")
 
 
-def assert_released_rules_hold(site):
+def assert_first_rules_hold(site):
     assert site.result(READ, "ada") == [["a", None]]
     assert site.result(UPDATE, "ada") == FORBIDDEN
     assert site.result(READ, "proxy", impersonatedUser="ada") == [["a", None]]
@@ -116,7 +124,7 @@ def assert_released_rules_hold(site):
 
 
 def assert_all_rules_hold(site):
-    assert_released_rules_hold(site)
+    assert_first_rules_hold(site)
     assert site.result(UPDATE, "bob", "staff") == []
     assert site.result(READ, "bob", "staff") == [["a", None]]
     assert site.result("MATCH (e:Employee) DELETE e", "bob", "staff") == FORBIDDEN
@@ -132,27 +140,43 @@ def assert_sessions_expire(site):
 
 
 @pytest.fixture
-def release(tmp_path):
+def source_of(tmp_path):
     (tmp_path / "key").write_text(secrets.token_hex(32))
-    try:
-        return extract(RELEASE, tmp_path / "previous")
-    except CommitMissing:
-        missing("git-history", RELEASE)
+
+    def extracted(commit):
+        try:
+            return extract(commit, tmp_path / commit)
+        except CommitMissing:
+            missing("git-history", commit)
+
+    return extracted
 
 
 @pytest.mark.timeout(600)
-def test_a_rolling_upgrade_keeps_denials_impersonation_and_expiry(release, tmp_path):
+def test_a_rolling_upgrade_keeps_denials_impersonation_and_expiry(source_of, tmp_path):
     site = Site(tmp_path, "east", 3)
-    _, current = start_from(release, site.cluster)
+    _, current = start_from(source_of(PREVIOUS), site.cluster)
     with site.cluster:
         site.cluster.wait_settled(PATIENCE_S)
-        site.execute(*RELEASED)
+        site.execute(*FIRST, *ADDED)
         listing = site.result("SHOW PRIVILEGES")
         for name in current:
-            for statement in ADDED:
-                assert site.send("/v1/cypher", {"statement": statement}).is_client_error
             site.upgrade(name, current)
-            assert_released_rules_hold(site)
+            assert_all_rules_hold(site)
+        assert site.result("SHOW PRIVILEGES") == listing
+        assert_sessions_expire(site)
+
+
+@pytest.mark.timeout(600)
+def test_a_full_stop_keeps_them_from_a_release_without_action_rules(source_of, tmp_path):
+    site = Site(tmp_path, "east")
+    _, current = start_from(source_of(WITHOUT_ACTION_RULES), site.cluster)
+    with site.cluster:
+        site.cluster.wait_settled(PATIENCE_S)
+        site.execute(*FIRST)
+        listing = site.result("SHOW PRIVILEGES")
+        site.upgrade("node1", current)
+        assert_first_rules_hold(site)
         site.await_new_version()
         assert site.result("SHOW PRIVILEGES") == listing
         assert_sessions_expire(site)
@@ -161,35 +185,29 @@ def test_a_rolling_upgrade_keeps_denials_impersonation_and_expiry(release, tmp_p
 
 
 @pytest.mark.timeout(600)
-def test_only_a_backup_with_new_rules_needs_the_new_release(release, tmp_path, capsys):
+def test_either_release_restores_the_rules_of_a_backup(source_of, tmp_path):
     east, west, north = (Site(tmp_path, name) for name in ("east", "west", "north"))
+    start_from(source_of(PREVIOUS), west.cluster)
+    (target := tmp_path / "backups").mkdir()
     with east.cluster:
         east.cluster.wait_settled(PATIENCE_S)
-        for target, statements in {"before": RELEASED, "after": ADDED}.items():
-            east.execute(*statements)
-            (tmp_path / target).mkdir()
-            assert east.kotoba("backup", tmp_path / target) == 0
+        east.execute(*FIRST, *ADDED)
+        assert east.kotoba("backup", target) == 0
         listing = east.result("SHOW PRIVILEGES")
-    start_from(release, west.cluster)
-    with west.cluster:
-        west.cluster.wait_settled(PATIENCE_S)
-        assert west.kotoba("restore", tmp_path / "after", "--with-keys") != 0
-        assert "has format 4" in capsys.readouterr().err
-        assert west.kotoba("restore", tmp_path / "before", "--with-keys") == 0
-        assert_released_rules_hold(west)
-    with north.cluster:
-        north.cluster.wait_settled(PATIENCE_S)
-        assert north.kotoba("restore", tmp_path / "after", "--with-keys") == 0
-        assert north.result("SHOW PRIVILEGES") == listing
-        assert_all_rules_hold(north)
+    for site in (west, north):
+        with site.cluster:
+            site.cluster.wait_settled(PATIENCE_S)
+            assert site.kotoba("restore", target, "--with-keys") == 0
+            assert site.result("SHOW PRIVILEGES") == listing
+            assert_all_rules_hold(site)
 
 
 @pytest.mark.timeout(600)
-def test_only_an_upgraded_standby_follows_and_takes_over(release, tmp_path, capsys):
+def test_a_standby_keeps_the_rules_through_its_upgrade_and_takes_over(source_of, tmp_path, capsys):
     east, west = Site(tmp_path, "east"), Site(tmp_path, "west")
     east.allow_primary(west)
     west.allow_primary(east)
-    _, current = start_from(release, west.cluster)
+    _, current = start_from(source_of(PREVIOUS), west.cluster)
 
     def is_following():
         west.kotoba("standby", "status")
@@ -198,13 +216,11 @@ def test_only_an_upgraded_standby_follows_and_takes_over(release, tmp_path, caps
     with east.cluster, west.cluster:
         for site in (east, west):
             site.cluster.wait_settled(PATIENCE_S)
-        east.execute(*RELEASED, *ADDED)
-        assert west.kotoba("standby", east.url) != 0
-        assert f"cluster version {ACTION_RULES}" in capsys.readouterr().err
-        west.upgrade("node1", current)
-        west.await_new_version()
+        east.execute(*FIRST, *ADDED)
         assert west.kotoba("standby", east.url) == 0
         eventually(is_following, PATIENCE_S, "the end of the initial copy")
+        west.upgrade("node1", current)
+        eventually(is_following, PATIENCE_S, "the upgraded standby")
         assert west.kotoba("standby", "switch") == 0
         assert_all_rules_hold(west)
         assert_sessions_expire(west)

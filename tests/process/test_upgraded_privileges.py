@@ -1,19 +1,14 @@
-"""Tests privileges in a rolling upgrade from 0.6.0, the last release without denials."""
-
-import os
-import subprocess
-import sys
+"""Tests privileges after a full stop of 0.6.0, the last release without denials."""
 
 import httpx
 import pytest
 
-from cluster_core.common.versioning.versions import ROLE_RULES
 from cluster_core.jobs.archive.manifests import decode_manifest
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.prerequisites import missing
-from tests.previous_release import CommitMissing, extract, start_from
+from tests.previous_release import PREVIOUS_CLUSTER_VERSION, CommitMissing, extract, start_from
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -22,11 +17,6 @@ RELEASE = "87a07ad"
 PATIENCE_S = 120.0
 PASSWORD = "correct horse"
 DENY = "DENY READ {salary} ON GRAPH `neo4j` NODE Employee TO `clerk`"
-DECODE = """
-import sys
-from cluster_core.jobs.archive.manifests import decode_manifest
-decode_manifest(sys.stdin.buffer.read())
-"""
 
 
 @pytest.fixture
@@ -80,24 +70,19 @@ def test_an_upgrade_keeps_all_grants_and_then_allows_denials(release, tmp_path, 
         assert run(client_app, "kotoba", [f"--url={first}", "backup", str(target)]) == 0
         return max(target.rglob("backup.json")).read_bytes()
 
-    def error_of_release(manifest):
-        command, environment = (
-            [sys.executable, "-P", "-c", DECODE],
-            {**os.environ, "PYTHONPATH": str(release)},
-        )
-        return subprocess.run(
-            command, input=manifest, env=environment, capture_output=True, check=False
-        ).stderr
-
-    def upgrade(name):
-        cluster.stop(name)
-        cluster.nodes[name].command = current[name]
-        cluster.start(name)
+    def start_this_release(*names):
+        for name in names:
+            cluster.stop(name)
+            cluster.nodes[name].command = current[name]
+        for name in names:
+            cluster.start(name)
         cluster.wait_ready(PATIENCE_S)
 
     def is_upgraded():
         statuses = (send(f"{url}/v1/status").json() for url in cluster.urls)
-        return all(status["upgrade"]["cluster_version"] >= ROLE_RULES for status in statuses)
+        return all(
+            status["upgrade"]["cluster_version"] >= PREVIOUS_CLUSTER_VERSION for status in statuses
+        )
 
     with cluster:
         cluster.wait_settled(PATIENCE_S)
@@ -109,30 +94,25 @@ def test_an_upgrade_keeps_all_grants_and_then_allows_denials(release, tmp_path, 
                 for name in ("root", "ada")
             ),
             "CREATE ROLE clerk AS COPY OF editor",
+            "GRANT MATCH {*} ON HOME GRAPH TO clerk",
             "GRANT ROLE clerk TO ada",
             "CREATE (:Employee {salary: 1})",
         ):
             rows(first, statement)
-        assert [role.name for role in decode_manifest(back_up()).accounts.roles] == ["clerk"]
+        before = listings(first)
 
-        upgrade("node1")
-        rows(first, "GRANT MATCH {*} ON HOME GRAPH ELEMENTS * TO clerk")
-        before = listings(cluster.urls[2])
-        for name in ("node2", "node3"):
-            assert (
-                "needs cluster version 12" in send(f"{first}/v1/cypher", {"statement": DENY}).text
-            )
-            upgrade(name)
+        start_this_release(*current)
         eventually(is_upgraded, PATIENCE_S, "the new version")
         for url in cluster.urls:
             assert (listings(url), read_status(url)) == (before, 200)
-        assert error_of_release(back_up()) == b""
+            assert send(f"{url}/v1/cypher", {"statement": "SHOW USERS"}, "ada").status_code == 403
+        assert [role.name for role in decode_manifest(back_up()).accounts.roles] == ["clerk"]
 
         rows(first, DENY)
-        assert b"has format 3" in error_of_release(back_up())
+        back_up()
         clone = [f"--url={first}", "--database=copy", "restore", str(target), "--from=neo4j"]
         assert run(client_app, "kotoba", clone) == 0
-        upgrade("node1")
+        start_this_release("node1")
         for url in cluster.urls:
             assert [DENY] in rows(url, "SHOW PRIVILEGES AS COMMANDS")
             assert read_status(url) == read_status(url, "/v1/databases/copy") == 403

@@ -1,4 +1,4 @@
-"""One table of what the four protocols do, for this tree and for earlier releases."""
+"""One table of what the four protocols do, for this tree and for the previous release."""
 
 import json
 from contextlib import suppress
@@ -10,7 +10,7 @@ import pytest
 from tests.app.protocols.sessions import PROTOCOLS, Refused, sessions_of
 from tests.app.query_log.logged_server import PASSWORD, new_user
 from tests.oracle.runs import bolt_url_of, kotoba_cluster
-from tests.previous_release import COMMITS
+from tests.previous_release import PREVIOUS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
@@ -261,18 +261,15 @@ TABLE = {
     ),
 }
 
-ABSENT_FROM_V1 = {"0.7.0": ("impersonation", "read-only transaction")}
-"""The rows whose options ``/v1`` lacks in a release."""
 
-
-@pytest.fixture(scope="module", params=["current", *COMMITS])
+@pytest.fixture(scope="module", params=[None, PREVIOUS], ids=["current", "previous"])
 def server(request, tmp_path_factory):
-    commit, logs = COMMITS.get(request.param), tmp_path_factory.mktemp("query-log")
+    commit, logs = request.param, tmp_path_factory.mktemp("query-log")
     with (
         kotoba_cluster(commit, query_log_dir=logs, log_format="json") as cluster,
         httpx.Client(base_url=cluster.urls[0], trust_env=False, timeout=60) as http,
     ):
-        cluster.release, cluster.query_log = request.param, logs / "node1.jsonl"
+        cluster.query_log = logs / "node1.jsonl"
         for statement in SETUP:
             response = http.post(
                 "/v1/cypher", json={"statement": statement}, auth=("root", PASSWORD)
@@ -284,8 +281,6 @@ def server(request, tmp_path_factory):
 @pytest.mark.parametrize("row", TABLE)
 async def test_each_protocol_behaves_as_released(server, row):
     scenario, expected = TABLE[row]
-    if row in ABSENT_FROM_V1.get(server.release, ()):
-        expected = (*expected[:3], ABSENT)
     outcomes = []
     async with httpx.AsyncClient(base_url=server.urls[0], trust_env=False, timeout=60) as http:
         for protocol, outcome in zip(PROTOCOLS, expected, strict=True):
