@@ -5,8 +5,7 @@ covers the query without its cursor and limit, so a cursor cannot continue anoth
 are neither secret nor signed: a forged one reads only what a query may read.
 
 The position of a scan has a partition number, and would skip rows under another partition count.
-Its fingerprint therefore ends with the count. A cursor from before cluster version 10 has none, but
-its snapshot is older than the history of any standby with another count.
+Its fingerprint therefore ends with the count.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode

@@ -2,20 +2,15 @@
 
 from itertools import islice
 from operator import itemgetter
-from typing import Final
 
-from cluster_core.common.scheduling.time_slice import in_chunks
-from cluster_core.common.types import ID_BYTES, EntityId, NodeId
+from cluster_core.common.types import EntityId, NodeId
 from cluster_core.scan.scatter_gather import (
     CHUNK,
     ENTRIES_MAX,
-    PIECE_GROWTH,
-    Hop,
     ScatterGather,
     together,
 )
 from cluster_core.scan.tasks import ExpandResult, ExpandTask
-from cluster_core.storage import keys
 
 __all__ = ["Pair", "edges_between"]
 
@@ -23,21 +18,10 @@ Pair = tuple[EntityId, EntityId]
 """A source and a target."""
 _Edges = dict[Pair, list[EntityId]]
 
-_TASKS_AT_ONCE: Final = 32
 
-
-async def edges_between(
-    gather: ScatterGather, pairs: list[Pair], label: str, *, batched: bool
-) -> _Edges:
-    """Return the edges of the distinct ``pairs`` that have any, unless ``gather.bound`` gets set.
-
-    With ``batched``, each server gets one task; otherwise each pair is a task.
-    """
+async def edges_between(gather: ScatterGather, pairs: list[Pair], label: str) -> _Edges:
+    """Return the edges of the distinct ``pairs`` that have any, unless it sets ``gather.bound``."""
     found: _Edges = {}
-    if not batched:
-        for some in in_chunks(pairs, _TASKS_AT_ONCE):
-            await together([_read_one(gather, pair, label, found) for pair in some])
-        return found
     served: dict[NodeId, list[Pair]] = {}
     for pair, home in zip(pairs, gather.homes(map(itemgetter(0), pairs)), strict=True):
         served.setdefault(gather.node_of(home), []).append(pair)
@@ -69,21 +53,6 @@ async def _read_all(
             if count:
                 found.setdefault(pair, []).extend(islice(edges, count))
         done, after = done + (len(some) if result.next is None else result.next), result.after
-
-
-async def _read_one(gather: ScatterGather, pair: Pair, label: str, found: _Edges) -> None:
-    """Adjacency entries are sorted by far end, so the scan starts at the target."""
-    source, target = pair
-    node, hop = gather.node_of(gather.home(source)), Hop(direction="out", labels=(label,))
-    after = keys.OUT + label.encode() + b"\0" + target + bytes(ID_BYTES)
-    while True:
-        limit = min(2 + PIECE_GROWTH * len(found.get(pair, ())), CHUNK)
-        result = await gather.expand_some(node, [source], hop, limit, after)
-        if count := result.outs.fars.count(target):
-            found.setdefault(pair, []).extend(result.outs.edges[:count])
-        if _is_cut_short(gather, result) or result.next is None or count < len(result.outs.fars):
-            return
-        after = result.after
 
 
 def _is_cut_short(gather: ScatterGather, result: ExpandResult) -> bool:

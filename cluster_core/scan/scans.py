@@ -11,7 +11,6 @@ from msgspec import structs
 
 from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
-from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX
@@ -90,9 +89,8 @@ async def find(
         if not cut and horizon is not None and not query.order_by:
             last = horizon
         partitions = gather.host.partitions
-        named_count = partitions.count if gather.host.cluster_version() >= REPARTITIONING else 0
         answer.cursor = encode_cursor(
-            query, gather.point.timestamp, _shifted(last, -partitions.first), named_count
+            query, gather.point.timestamp, _shifted(last, -partitions.first), partitions.count
         )
         if len(page) < query.limit:
             answer.bound = bound or "bytes"

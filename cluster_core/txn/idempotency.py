@@ -53,7 +53,7 @@ _QUOTA: Final = "dedupe_entries_max"
 class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
     """The original response to a request: the results of its operations and their timestamp.
 
-    ``transaction`` names a transaction that an older server staged, which may still abort.
+    ``transaction`` names a staged transaction in an old store, which may still abort.
     ``refusal`` holds the fields of an error response, and ``answer`` the response of a statement.
     """
 

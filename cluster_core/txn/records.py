@@ -7,11 +7,10 @@ command in the home's log, conditional on the record's current state::
         │
         └──recovery──▶ ABORTED
 
-Servers that predate cluster version 9 use *parallel commits*: they create the record as STAGING,
-together with an intent in the home, before the prepares are applied. Such a transaction is
-committed if all its participants have prepared at or below its commit timestamp. Its record may be
-in a store or come from such a server during an upgrade, so recovery still decides it
-(``recovery.py``).
+A store may also hold STAGING records, which the *parallel commits* of cluster versions below 9
+created together with an intent in the home, before the prepares were applied. Such a transaction is
+committed if all its participants have prepared at or below its commit timestamp. Deciding it needs
+other partitions, so no migration can convert it, and recovery does (``recovery.py``).
 """
 
 from enum import IntEnum
@@ -47,8 +46,8 @@ class RecordState(IntEnum):
 class TransactionRecord(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The durable state of a distributed transaction.
 
-    ``commit`` is 0 if ABORTED. ``participants`` are the groups with intents; an older server leaves
-    out the home. ``dedupe`` names the idempotency record of a staged transaction, which an abort
+    ``commit`` is 0 if ABORTED. ``participants`` are the groups with intents; a stored record may
+    omit the home. ``dedupe`` names the idempotency record of a staged transaction, which an abort
     deletes. ``detach`` holds the concatenated ids of the vertices whose edges are deleted in chunks
     between COMMITTED and intent resolution.
     """
@@ -78,9 +77,7 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
     parts: Annotated[list[Part], msgspec.Meta(min_length=1)]
     operations: list[int] = []
     bundle: bool = False
-    """The parts are independent and need no results (``edge_batches.py``). A server that ignores
-    this field prepares the same intent, but does not report ``refused``.
-    """
+    """The parts are independent and need no results (``edge_batches.py``)."""
     owner: int = 0
     """The number of the transaction's claims (``claims/``), if it has any."""
 
@@ -92,9 +89,8 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
 class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):
     """The prepares for one server.
 
-    The response comes once they are applied. An older server responds as soon as they are proposed,
-    and reports that they are applied in a second, empty response to the request id ``notify``. So
-    below cluster version 9 every server expects and sends both. From then on ``notify`` is 0.
+    The response comes once they are applied. This release sends 0 for ``notify``. A server of 0.9.0
+    whose stored cluster version is below 9 sends a request id, and awaits an empty response to it.
     """
 
     items: list[PrepareItem]

@@ -4,7 +4,7 @@ The home's leader decides a transaction from its record (``records.py`` has the 
 
 - No record: it has not committed. An ABORTED record is written so that it never can.
 - COMMITTED or ABORTED: it is already decided.
-- STAGING, from an older server: it commits if every participant is prepared at or below the commit
+- STAGING, in an old store: it commits if every participant is prepared at or below the commit
   timestamp. A participant that is not first logs a durable refusal, and only then does the record
   become ABORTED.
 
@@ -355,7 +355,7 @@ class Recovery:
                     if len(staged) < RECOVER_MAX:
                         staged.append((transaction, record))
                 elif record.state is RecordState.COMMITTED:
-                    groups = sorted({home, *record.participants})  # older servers omit the home
+                    groups = sorted({home, *record.participants})  # a stored record may omit it
                     found = (
                         home,
                         transaction,

@@ -41,7 +41,6 @@ from cluster_core.common.ports import Random
 from cluster_core.common.scheduling.deadlines import left_ms, part_way, within
 from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import SINGLE_PREPARE_RESPONSE
 from cluster_core.errors import (
     Conflict,
     KotobaError,
@@ -280,19 +279,9 @@ class TwoPhaseCommit:
     async def _prepare_remotely(
         self, node: NodeId, items: list[PrepareItem], patience: float, deadline: float
     ) -> list[Prepared]:
-        rpc, notify, applied = self._router.rpc, NO_ANSWER, None
-        if self._router.cluster_version() < SINGLE_PREPARE_RESPONSE:
-            notify, applied = rpc.expect(node, deadline=deadline)
-        body = encode_message(PrepareRequest(items, notify, left_ms(patience)))
-        try:
-            answer = await rpc.request(node, "txn.prepare", body, deadline=deadline)
-            if applied is not None:
-                await applied
-            return decoded(answer, _decode_answers)
-        finally:
-            if applied is not None:
-                applied.cancel()
-                rpc.forget(notify)
+        body = encode_message(PrepareRequest(items, NO_ANSWER, left_ms(patience)))
+        answer = await self._router.rpc.request(node, "txn.prepare", body, deadline=deadline)
+        return decoded(answer, _decode_answers)
 
     async def _validate(self, transaction: Transaction, deadline: float) -> None:
         """Fix the commit timestamp, and validate the unlocked reads up to it."""

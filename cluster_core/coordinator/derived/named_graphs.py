@@ -25,7 +25,6 @@ from cluster_core.common.resources.memory import SETTING, MemoryBudget
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import NAMED_GRAPHS, require_version
 from cluster_core.errors import KotobaError, NotFound, TooLarge, Unavailable
 from cluster_core.replication.messaging.methods import EMPTY, RAW, Method
 from cluster_core.replication.router import Router, confirm
@@ -117,8 +116,6 @@ class NamedGraphs:
 
     async def entries(self, deadline: float) -> list[GraphEntry]:
         """Return the current entries, after removing the lost ones."""
-        if self._router.cluster_version() < NAMED_GRAPHS:
-            return []
         while True:
             catalog = await self._current(deadline)
             if not (missing := _part_ids(catalog.entries) - self._parts.keys()):
@@ -134,7 +131,6 @@ class NamedGraphs:
         self, edit: Edit, parts: Sequence[Part], deadline: float
     ) -> tuple[list[GraphEntry], list[GraphEntry]]:
         """Apply ``edit``, and return the entries before and after it."""
-        require_version(self._router.cluster_version(), NAMED_GRAPHS, "a named graph")
         while True:
             catalog = await self._current(deadline)
             changed = _Catalog(catalog.revision + 1, edit(catalog.entries))

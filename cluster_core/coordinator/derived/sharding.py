@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cluster_core.common.types import NodeId, Partition, group_of
-from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.coordinator.derived.hedging import Hedges, Progress
 from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.router import Router
@@ -47,8 +46,9 @@ class Sharding:
 
     def held(self) -> frozenset[Partition] | None:
         """Return the partitions to keep derived data for, or None for the whole database."""
-        is_sharded = self._is_needed() and self._router.cluster_version() >= SHARDED_READS
-        return frozenset(filter(self._has_replica, self._router.partitions)) if is_sharded else None
+        if not self._is_needed():
+            return None
+        return frozenset(filter(self._has_replica, self._router.partitions))
 
     def _is_needed(self) -> bool:
         return bool(self._oversized) and not all(map(self._has_replica, self._router.partitions))

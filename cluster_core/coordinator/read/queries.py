@@ -33,7 +33,6 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.model.entities import Edge
-from cluster_core.graph.model.value_gates import check_points
 from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NO_KEY_LOOKUPS, GatherFactory, execute
 from cluster_core.replication.mode import Mode
@@ -106,7 +105,6 @@ class Queries:
             else (asked, NO_KEY_LOOKUPS)
         )
         check_query(query, self._limits)
-        check_points(query, self._router.cluster_version())
         freshness = Freshness(consistency, session, max_staleness_ms, through_alias=through_alias)
         if session is not None and consistency != "strong":
             self._require_kept(session, "this session", through_alias)

@@ -113,7 +113,6 @@ class Reads:
         self.engine = engine
         self.record_cache = router.host.record_cache
         self.pacer = router.host.pacer
-        self.cluster_version = router.cluster_version
         self.indexes = indexes
         self.index_reads = IndexReads(router.rpc, clock)
         self.count_index_read = self.index_reads.count

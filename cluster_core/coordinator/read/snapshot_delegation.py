@@ -27,7 +27,6 @@ import msgspec
 
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_responder import RoundRequest
 from cluster_core.coordinator.read.snapshot_runner import HOLD_S, PATIENCE_S, Outcome
 from cluster_core.replication.host import slack_for
@@ -138,8 +137,6 @@ class Delegator:
         moment, reach_s = now(), max(self._reach_s, self._stretch_s)
         if moment > self._contended_at + max(CONTENDED_S, self._reach_s) + self._stretch_s:
             self._reach_s, self._stretch_s = NEAR_S, 0.0
-            return None
-        if self._router.cluster_version() < DELEGATED_SNAPSHOTS:
             return None
         own, avoided = self._router.node_id, self._avoided_until
         near = [

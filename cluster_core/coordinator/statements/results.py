@@ -19,7 +19,6 @@ from cluster_core.cypher.values import (
     with_elements,
 )
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
-from cluster_core.graph.model.value_gates import are_points_allowed
 from cluster_core.graph.model.values import encode_message, encode_within, message_decoder
 
 __all__ = [
@@ -128,15 +127,9 @@ def _plain(element: Element) -> Datum:
     return {_NODE if type(element) is Node else _RELATIONSHIP: astuple(element.record)}
 
 
-def encode_stored_result(
-    result: CypherResult, cluster_version: int, read_at: Timestamp = 0
-) -> bytes:
-    """Encode ``result`` for an idempotency record.
-
-    The rows are left out if they are too large, or if an older server could not decode them.
-    """
-    encoded = _encode_with_rows(result, read_at)
-    if encoded is not None and are_points_allowed(result.rows, cluster_version):
+def encode_stored_result(result: CypherResult, read_at: Timestamp = 0) -> bytes:
+    """Encode ``result`` for an idempotency record. The rows are left out if they are too large."""
+    if (encoded := _encode_with_rows(result, read_at)) is not None:
         return encoded
     return encode_message(_StoredResult([], [], result.effects, "remembered", read_at))
 

@@ -43,7 +43,6 @@ from cluster_core.graph.evaluation.keyed_operations import (
     subject_of,
     with_refs,
 )
-from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.requests.fingerprints import (
     batch_name,
     fingerprint_of_batch,
@@ -167,7 +166,6 @@ class Batches:
             one = operations[position]
             await time_slice.spend(work_of(one.operation))
             try:
-                check_storable(one, self._router.cluster_version())
                 if isinstance(one, FindingOperation):
                     check_keyed_operation(one, self._limits)
                     finding.append((position, with_refs(one, known)))

@@ -45,7 +45,6 @@ from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
 )
-from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.requests.fingerprints import (
     fingerprint,
 )
@@ -132,7 +131,6 @@ class Writes:
     ) -> OperationResult:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
-        check_storable(operation, self._router.cluster_version())
         admitted = self._enter(1)
         try:
             item: Item | OperationResult | None
@@ -175,7 +173,6 @@ class Writes:
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
         check_keyed_operation(asked, self._limits)
-        check_storable(asked, self._router.cluster_version())
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -236,7 +233,6 @@ class Writes:
 
         Raises the error of the first failed operation, with its ``index``.
         """
-        check_storable(operations, self._router.cluster_version())
         admitted, began = self._enter(len(operations)), now()
         try:
             result = await self._transactions.execute(

@@ -350,9 +350,7 @@ class WriteSet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=20):
     deleted_edges: list[bytes] = []
     """ENTITY keys of edges that must be live. The leader deletes their records and entries."""
     live: list[bytes] = []
-    """ENTITY keys of the stored ends of new edges, which must still exist. Below cluster version 11
-    they are in ``unchanged``, because an older server ignores this field.
-    """
+    """ENTITY keys of the stored ends of new edges, which must still exist."""
 
     @property
     def weight(self) -> int:

@@ -99,7 +99,6 @@ class WriteSetBuilder:
         entities_max: int = ENTITIES_MAX,
         edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         *,
-        has_live_ends: bool = False,
         key_memo: KeyMemo | None = None,
     ) -> None:
         self.write_sets: Final[list[tuple[Partition, WriteSet]]] = []
@@ -108,7 +107,6 @@ class WriteSetBuilder:
         self._indexes = indexes
         self._unique_indexes = unique_indexes
         self._edge_indexes = edge_indexes
-        self._ends_of = attrgetter("live" if has_live_ends else "unchanged")
         self._partitions = partitions
         self._key_memo = key_memo
         self._entities_max = min(entities_max, ENTITIES_MAX)
@@ -133,7 +131,7 @@ class WriteSetBuilder:
     def create_edges(self, edges: Sequence[Edge], records: Sequence[bytes]) -> None:
         """Raises NameTaken, or AlreadyExists if two edges take the same unique key."""
         homes = self._partitions.of_each(chain(map(_SOURCE, edges), map(_TARGET, edges)))
-        created, ends_of, fars = self._created, self._ends_of, homes[len(edges) :]
+        created, fars = self._created, homes[len(edges) :]
         for edge, record, home, far in zip(edges, records, homes, fars, strict=False):
             label, name = edge.label, edge.digest[:ID_BYTES]
             source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
@@ -146,7 +144,7 @@ class WriteSetBuilder:
                 (source, target, between_lock(label, edge.source, edge.target))
             )
             if (key := opened.entities + source) not in created:
-                ends_of(into).append(key)
+                into.live.append(key)
 
             opened = self._make_room(far)
             into = opened.write_set
@@ -154,7 +152,7 @@ class WriteSetBuilder:
             into.exclusive_locks.append(name)
             into.shared_locks.extend((source, target))
             if (key := opened.entities + target) not in created:
-                ends_of(into).append(key)
+                into.live.append(key)
             if label in self._edge_indexes:
                 self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 

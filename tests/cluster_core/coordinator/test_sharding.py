@@ -8,7 +8,6 @@ import pytest
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import group_of
-from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import InvalidRequest, NoLeader, OutcomeUnknown, Unavailable
@@ -17,7 +16,7 @@ from tests.simulation.harness.world import play
 PARTITIONS = Partitions(8, 12)
 
 
-def sharding_at(here="n0", *, servers=6, down=(), version=SHARDED_READS, rounds=0):
+def sharding_at(here="n0", *, servers=6, down=(), rounds=0):
     """Three replicas of each partition, on consecutive servers."""
     names = [f"n{it}" for it in range(servers)]
     tables = {}
@@ -31,7 +30,6 @@ def sharding_at(here="n0", *, servers=6, down=(), version=SHARDED_READS, rounds=
         tables=tables,
         nodes_of=lambda group: tables[group].nodes,
         rpc=SimpleNamespace(peers=frozenset(names) - {here, *down}),
-        cluster_version=lambda: version,
         may_try_again=lambda _: next(retries, False),
     )
     return Sharding(router)
@@ -53,9 +51,8 @@ def test_one_oversized_structure_is_enough():
     assert subject.held() is not None
 
 
-@pytest.mark.parametrize("how", [{"servers": 3}, {"version": SHARDED_READS - 1}])
-def test_a_server_with_every_partition_or_with_older_peers_keeps_everything(how):
-    subject = sharding_at(**how)
+def test_a_server_with_every_partition_keeps_everything():
+    subject = sharding_at(servers=3)
     subject.weigh("columns", 101, 100)
     assert subject.held() is None
 

@@ -9,7 +9,6 @@ import pytest
 
 from cluster_core.graph.model import blocks
 from cluster_core.graph.model.ordering import order_key
-from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.graph.model.values import value_from_json, value_to_json
 
 NANS = [nan, -nan, *struct.unpack(">d", bytes.fromhex("7ff0000000000123"))]
@@ -36,5 +35,4 @@ def test_all_nans_have_one_encoding_and_the_last_key_among_numbers():
 
 def test_a_property_named_float_keeps_its_string():
     block = blocks.first_node_block([], {"float": "NaN"}, bytes(16))
-    check_storable_blocks([block], cluster_version=9)
     assert blocks.decode_block(block)["properties"] == {"float": "NaN"}

@@ -8,9 +8,8 @@ from cbor2 import dumps
 from hypothesis import given
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.model.blocks import decode_properties, encode_properties, first_node_block
+from cluster_core.graph.model.blocks import decode_properties, encode_properties
 from cluster_core.graph.model.spatial import EARTH_RADIUS_M, Point, distance, is_within_box
-from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.graph.model.values import Value, message_decoder, value_from_json
 from cluster_core.jobs.archive.rows import are_properties
 from tests.cluster_core.graph.strategies import points
@@ -93,7 +92,6 @@ def test_equal_points_have_equal_bytes() -> None:
 def test_no_other_value_is_read_as_a_point(value: Value) -> None:
     properties = {"point": value}
     assert decode_properties(encode_properties(properties)) == properties
-    check_storable_blocks([first_node_block([], properties, bytes(16))], cluster_version=7)
 
 
 @pytest.mark.parametrize("fields", [[4326, 200.0, 0.0], [4326, 0.0, 91.0], [1, 0.0, 0.0], [], "a"])

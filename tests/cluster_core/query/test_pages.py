@@ -5,7 +5,6 @@ from typing import Literal, cast
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import (
     InvalidRequest,
     OutcomeUnknown,
@@ -27,7 +26,7 @@ from cluster_core.scan.results import (
     PathRow,
 )
 from tests.cluster_core.query.shapes import star
-from tests.cluster_core.query.two_nodes import QueryNode, TwoNodes
+from tests.cluster_core.query.two_nodes import PARTITIONS, TwoNodes
 
 
 @pytest.fixture
@@ -83,18 +82,12 @@ async def test_a_cursor_is_bound_to_its_query_and_timestamp(cluster: TwoNodes) -
         await cluster.ask(FindNodes(cursor=cursor), at=cluster.now - 1)
 
 
-@pytest.mark.parametrize("version", [REPARTITIONING - 1, REPARTITIONING])
-async def test_a_cursor_names_its_partition_count_once_all_servers_read_that(
-    cluster: TwoNodes, version: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_cursor_names_its_partition_count(cluster: TwoNodes) -> None:
     star(cluster, 5)
-    with monkeypatch.context() as patch:
-        patch.setattr(QueryNode, "cluster_version", lambda _: version)
-        query = FindNodes(limit=2, cursor=(await cluster.ask(FindNodes(limit=2))).cursor)
+    query = FindNodes(limit=2, cursor=(await cluster.ask(FindNodes(limit=2))).cursor)
     position = position_of(query, cluster.now)
     assert position is not None
-    is_old_form = query.cursor == encode_cursor(query, cluster.now, position)
-    assert is_old_form == (version < REPARTITIONING)
+    assert query.cursor == encode_cursor(query, cluster.now, position, PARTITIONS)
     assert len((await cluster.ask(query)).rows) == 2
 
 

@@ -65,7 +65,6 @@ from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.storage.mvcc import newest
-from cluster_core.topology.membership.handshake import SPOKEN
 
 PARTITIONS = 6
 
@@ -98,9 +97,6 @@ class QueryNode:
         self.record_cache = RecordCache(self.engine, bytes_max)
         for partition in range(PARTITIONS):
             self.record_cache.begin(group_of(partition))
-
-    def cluster_version(self) -> int:
-        return SPOKEN.newest
 
     def steady_s(self) -> float:
         return asyncio.get_running_loop().time()

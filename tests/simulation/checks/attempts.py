@@ -32,7 +32,7 @@ class _Checker:
         self._statements[locks] = [0, self.losses]
 
     def count_failure(self, locks, store):
-        if store.snapshot_reader.is_speculative or not locks._has_claims:
+        if store.snapshot_reader.is_speculative:
             return
         statement = self._statements[locks]
         statement[0] += 1

@@ -19,7 +19,6 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.errors import Conflict, TooLarge
 from cluster_core.graph.model.cid import cid_text
@@ -417,8 +416,6 @@ class ShardedReader(CachedReader):
             )
             unmarked.discard(self.world.partitions.of(made.rows[0][0].id))
         self._note_metrics()
-        if any(it.protocols.newest < SHARDED_READS for it in self.world.nodes):
-            return
         for attempt in range(_OPENING_READS_MAX):  # the caches may still be building
             if min(Traffic.of(history.metrics.values())):
                 return

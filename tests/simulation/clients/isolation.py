@@ -23,7 +23,6 @@ from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import IsolationLevel
-from cluster_core.common.versioning.versions import READ_COMMITTED
 from cluster_core.errors import Conflict, TooLarge
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateNode, UpdateNode
@@ -233,8 +232,6 @@ class IsolationClient(CypherClient):
         async def request(cluster: KotobaCluster, timeout_ms: int) -> Outcome:
             transaction = cluster.begin_cypher(timeout_ms=max(timeout_ms, 1_000), isolation=level)
             record.is_read_committed = transaction._activity.isolation == "read-committed"
-            has_old_server = any(n.protocols.newest < READ_COMMITTED for n in self.world.nodes)
-            assert not (record.is_read_committed and has_old_server), "a server is too old for it"
             try:
                 if begins_with_receipt:
                     await transaction.run(RECEIPT, {"receipt": name})

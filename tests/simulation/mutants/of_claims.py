@@ -7,7 +7,6 @@ from math import inf
 from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.execution import write_sets
 from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.execution.locking import reservation_policy, write_locks
 from cluster_core.coordinator.statements.execution.locking.claim_builder import Extent
@@ -87,11 +86,6 @@ def refreshes_by_names(patch):
         ]
 
     patch.setattr(serializable, "_read_set_of", by_names)
-
-
-def sends_live_ends_to_older_servers(patch):
-    """Write sets have their new field at any cluster version."""
-    patch.setattr(write_sets, "CLAIMS", 0)
 
 
 # Progress.
@@ -304,12 +298,6 @@ MUTANTS = [
         "a refresh validates whole records",
         usage.write_back_after_a_refresh,
         "update is lost",
-    ),
-    _seen_by(
-        sends_live_ends_to_older_servers,
-        "a new field waits for its cluster version",
-        usage.link_during_an_upgrade,
-        "older leader",
     ),
     _seen_by(
         lets_operations_pass_claims,

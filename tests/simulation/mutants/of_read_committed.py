@@ -1,6 +1,5 @@
 """Mutants of read committed: of its snapshots, its locks, and the checks of its commit."""
 
-from cluster_core.coordinator.statements.execution import transactions
 from cluster_core.coordinator.statements.execution.isolation import statement_locks
 from cluster_core.coordinator.statements.execution.isolation.history import Observation
 from cluster_core.coordinator.statements.execution.isolation.read_committed import ReadCommitted
@@ -92,11 +91,6 @@ def ignores_the_floor_of_a_grant(patch):
 def replays_with_other_results(patch):
     """A replay counts although ``LIMIT 1`` has chosen another node than the client saw."""
     patch.setattr(Observation, "equals", lambda *_: True)
-
-
-def reads_committed_beside_older_servers(patch):
-    """The level is available at any cluster version."""
-    patch.setattr(transactions, "READ_COMMITTED", 0)
 
 
 # Claims.
@@ -341,12 +335,6 @@ MUTANTS = [
         "a reservation for another run ends with its statement",
         read_committed.insert_after_a_reserving_run,
         "outlives",
-    ),
-    _seen_by(
-        reads_committed_beside_older_servers,
-        "read committed waits for its cluster version",
-        read_committed.ask_for_it_beside_an_older_server,
-        "not serializable",
     ),
     _seen_by(
         lets_a_new_end_be_deleted,

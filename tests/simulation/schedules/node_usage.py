@@ -3,14 +3,9 @@
 from contextlib import suppress
 from unittest.mock import patch
 
-from cluster_core.common.ports import Protocols
-from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.errors import Conflict
-from cluster_core.graph.evaluation import evaluate_transaction
-from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import DeleteNode
-from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.lost_claims import drop_all_claims
 from tests.simulation.schedules.open_transactions import COPY, Session, prepared
@@ -100,22 +95,6 @@ async def link_to_a_deleted_node(world):
     await at_rest(world, watch, History())
 
 
-async def link_during_an_upgrade(world):
-    """One server is of the previous release, so all must evaluate write sets as it does."""
-    world.nodes[2].protocols = Protocols(SPOKEN.oldest, CLAIMS - 1)
-    watch, ((node, a), (_, b), _) = await prepared(world)
-    evaluate, unknown = evaluate_transaction.evaluate_write_set, []
-
-    def as_before(write_set, view):
-        unknown.extend(write_set.live)
-        return evaluate(write_set, view)
-
-    with patch.object(evaluate_transaction, "evaluate_write_set", as_before):
-        await cypher(node, LINK, a=cid_text(a), b=cid_text(b))
-    assert not unknown, "an older leader would not check that the ends exist"
-    await at_rest(world, watch, History())
-
-
 SCHEDULES = [
     filter_by_a_changing_property,
     filter_by_an_unassigned_property,
@@ -123,5 +102,4 @@ SCHEDULES = [
     change_and_restore_a_used_property,
     write_back_after_a_refresh,
     link_to_a_deleted_node,
-    link_during_an_upgrade,
 ]

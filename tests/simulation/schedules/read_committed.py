@@ -3,11 +3,9 @@
 import asyncio
 from unittest.mock import patch
 
-from cluster_core.common.versioning.versions import READ_COMMITTED
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
 from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import DeleteNode
-from cluster_core.topology.membership.handshake import SPOKEN, Protocols
 from tests.simulation.clients.workload import History
 from tests.simulation.schedules.lock_waits import LOCK, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
@@ -191,16 +189,4 @@ async def take_one_key_at_once(world):
     await merged
     await second.commit()
     assert await cypher(node, TAGS) == [[1]]
-    await at_rest(world, watch, History())
-
-
-async def ask_for_it_beside_an_older_server(world):
-    """That server would not check the locks of a commit."""
-    world.nodes[-1].protocols = Protocols(SPOKEN.oldest, READ_COMMITTED - 1)
-    watch, ((node, _), (other, x), _) = await prepared(world)
-    reader = read_committed(node)
-    await reader.run(READ, x=x)
-    await update(other, x, n=1)
-    assert await reader.run(READ, x=x) == [[0]], "the transaction is not serializable"
-    await reader.commit()
     await at_rest(world, watch, History())

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from cluster_core.common.resources.tenants import Owner
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.scheduling.time_slice import in_slices
-from cluster_core.common.versioning.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.locking.write_locks import (
@@ -224,7 +223,6 @@ class RetryLoop:
         locks: WriteLocks | None = None,
     ) -> None:
         self._context = context
-        self.cluster_version = context.router.cluster_version
         self.activity: Final = activity
         self.deadline = deadline
         self.locks: Final = locks or WriteLocks(context, activity)
@@ -417,7 +415,7 @@ class RetryLoop:
         )
         if sent.write_sets and (in_segments or needs_segments(sent, limits)):
             return segmented(sent, limits)
-        if self.locks.failures < UNLOCKED_ATTEMPTS and self.cluster_version() >= VALIDATION_ROUNDS:
+        if self.locks.failures < UNLOCKED_ATTEMPTS:
             return sent.with_unlocked_reads()
         return sent
 
@@ -462,7 +460,7 @@ async def committed(
     """Commit and return ``result``, or the response stored earlier under the same key."""
     if keyed is not None:
         read_at = 0 if item else result.timestamp
-        answer = encode_stored_result(result, attempts.cluster_version(), read_at)
+        answer = encode_stored_result(result, read_at)
         keyed = replace(keyed, answer=answer)
     elif item is None:
         return result

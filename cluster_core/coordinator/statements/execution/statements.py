@@ -24,7 +24,6 @@ from cluster_core.common.scheduling.deadlines import in_ms, left_ms
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.security.write_policy import WritePolicy
 from cluster_core.common.types import IsolationLevel, Timestamp
-from cluster_core.common.versioning.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -55,7 +54,6 @@ from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     IdempotencyKeyReused,
-    InvalidRequest,
     KotobaError,
     OutcomeUnknown,
     RefusedBefore,
@@ -299,14 +297,15 @@ class Statements:
         except RequestError as error:
             if isinstance(error, TerminatedByShutdown) and not is_batched:
                 raise Unavailable(error.detail) from None  # not stored, so that a retry can run
-            fields = error.fields()
-            if isinstance(error, Terminated):
-                if attempts.activity.client.is_gone and not is_batched:
-                    raise unknown() from None  # not stored, so that the client's retry can run
-                if self._context.router.cluster_version() < TERMINATED_ERROR:
-                    fields["code"] = InvalidRequest.code
+            if (
+                isinstance(error, Terminated)
+                and attempts.activity.client.is_gone
+                and not is_batched
+            ):
+                raise unknown() from None  # not stored, so that the client's retry can run
             deadline = in_ms(self._context.limits.timeout_ms) if is_batched else attempts.deadline
-            earlier = await self._context.writes.statement(replace(keyed, refusal=fields), deadline)
+            refusal = replace(keyed, refusal=error.fields())
+            earlier = await self._context.writes.statement(refusal, deadline)
             if not isinstance(earlier, StoredResponse):
                 raise
             return decode_stored_result(earlier.answer, earlier.timestamp)
@@ -338,7 +337,7 @@ class Statements:
         except RetryError as error:
             raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
         deadline = in_ms(self._context.limits.timeout_ms)
-        answer = encode_stored_result(result, attempts.cluster_version())
+        answer = encode_stored_result(result)
         try:
             await deliver(replace(ending, answer=answer), deadline)
         except KotobaError:

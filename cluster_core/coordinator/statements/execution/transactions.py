@@ -22,7 +22,6 @@ from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.resources.tenants import Tenant
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import IsolationLevel, Timestamp
-from cluster_core.common.versioning.versions import READ_COMMITTED
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches
@@ -128,7 +127,7 @@ class OpenTransaction:
             stream,
             self._suspended,
         )
-        if not read_only and context.router.cluster_version() >= READ_COMMITTED:
+        if not read_only:
             self._activity.isolation = isolation
         self._isolation = _LEVELS[self._activity.isolation](scope)
 

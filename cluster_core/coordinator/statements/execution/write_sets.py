@@ -1,8 +1,7 @@
 """Commit of a transaction as write sets (``write_set_builder.py``) instead of operations.
 
-Operations remain the general form. They are sent to older servers, and when a leader maintains
-other indexes than this server knows. They cannot be segmented, so a large transaction always
-commits as write sets.
+Operations remain the general form. They are sent when a leader maintains other indexes than this
+server knows. They cannot be segmented, so a large transaction always commits as write sets.
 """
 
 from collections.abc import Iterable, Iterator
@@ -13,7 +12,6 @@ from typing import Any, Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
-from cluster_core.common.versioning.versions import CLAIMS, SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, require_small
@@ -21,7 +19,7 @@ from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.runtime.operators import column_writes
 from cluster_core.cypher.values import Element, Relationship
-from cluster_core.errors import AlreadyExists, ConstraintViolated, TooLarge
+from cluster_core.errors import AlreadyExists, ConstraintViolated
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
@@ -56,24 +54,16 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
     if not store.changes.touched:
         return None
     assert len(store.changes.unmasked) == len(store.changes.touched), "a statement has not finished"
-    if context.router.cluster_version() >= max(WRITE_SETS, SEGMENTS):
-        try:
-            return await as_write_sets(context, store)
-        except ConstraintViolated as error:
-            store.redact(error)
+    try:
+        return await as_write_sets(context, store)
+    except ConstraintViolated as error:
+        store.redact(error)
+        raise
+    except AlreadyExists:
+        item = await as_operations(store)
+        if store.cids.is_large:
             raise
-        except AlreadyExists:
-            item = await as_operations(store)
-            if store.cids.is_large:
-                raise
-            return item  # the leaders report it, unless they have a stored response
-    item = await as_operations(store)
-    if store.cids.is_large:
-        raise TooLarge(
-            "This transaction is too large for older servers. Use CALL { … } IN TRANSACTIONS, or "
-            f"upgrade all servers to reach cluster version {SEGMENTS}."
-        )
-    return item
+        return item  # the leaders report it, unless they have a stored response
 
 
 async def as_operations(store: SnapshotStore) -> TransactionItem | None:
@@ -119,7 +109,6 @@ async def _build(
         context.router.partitions,
         limits.segment_parts_max,
         edge_indexes,
-        has_live_ends=context.router.cluster_version() >= CLAIMS,
         key_memo=store.snapshot_reader.key_memo,
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0

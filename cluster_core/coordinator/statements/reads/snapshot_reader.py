@@ -21,7 +21,6 @@ from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
-from cluster_core.common.versioning.versions import OWNER_RECORDS, PAIR_LOOKUPS
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
@@ -43,14 +42,12 @@ from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import KeyMemo, UniqueKey, keys_in_index
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
-from cluster_core.graph.model.value_gates import are_points_allowed, check_points
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
 from cluster_core.scan import scans
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.pairs import Pair, edges_between
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
-from cluster_core.scan.predicates import compile_where
 from cluster_core.scan.results import CountRow, ServedConsistency
 from cluster_core.scan.scatter_gather import (
     CHUNK,
@@ -377,9 +374,7 @@ class SnapshotReader:
         gather = await self._searching(search)
         order_by = () if order is None else (order,)
         limit = max(1, min(first, PAGE_MAX))
-        where, holds = search.where, None
-        if where is not None and not are_points_allowed(where, self._reads.cluster_version()):
-            holds, where = compile_where(where), None  # an older server cannot decode it
+        where = search.where
         query: FindNodes | FindEdges
         if search.of == "nodes":
             query = FindNodes(labels=search.labels, where=where, order_by=order_by, limit=limit)
@@ -391,12 +386,11 @@ class SnapshotReader:
         while (page := await _examining(anext(stream, None), gather, tally)) is not None:
             tally.with_index += ENTRIES_PER_MATCH * len(page)
             self._require_whole(gather)
-            yield page if holds is None else [one for one in page if holds(one.properties)]
+            yield page
         if gather.bound is not None:
             self._require_whole(gather)
 
     async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
-        check_points(search.where, self._reads.cluster_version())
         gather = await self._searching(search)
         if search.of == "nodes":
             query = Count(labels=search.labels, where=search.where, group_by=group_by)
@@ -446,8 +440,7 @@ class SnapshotReader:
             found = [record_entity(it.id, it.record) for it in known.values()]
             gather.scanned += 2 * len(found)  # a key and a record, as in the store
         else:
-            with_records = self._reads.cluster_version() >= OWNER_RECORDS
-            found = await gather.owners(sought, known if with_records else None)
+            found = await gather.owners(sought, known)
         owners = self._track_owners(index, sought, found, gather)
         vertices = await self.entities(VERTEX, owners, owners, known)
         return cast("list[Vertex]", list(filter(None, vertices)))
@@ -635,8 +628,7 @@ class SnapshotReader:
         gather = await self._reading()
         if self.read_tracker is not None:
             self.read_tracker.edges_between(pairs, label)
-        batched = self._reads.cluster_version() >= PAIR_LOOKUPS
-        found = await edges_between(gather, pairs, label, batched=batched)
+        found = await edges_between(gather, pairs, label)
         self._require_whole(gather)
         return found
 

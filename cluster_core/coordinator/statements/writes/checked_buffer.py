@@ -4,7 +4,7 @@ Clauses, procedures and plugins all write through the buffer, so none needs a ch
 write from columns that is not evidently allowed declines, and its rows are checked one by one.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
@@ -40,14 +40,8 @@ def subject_of(element: Element) -> Subject:
 class CheckedBuffer(WriteBuffer):
     """The changes of a restricted writer. Each method raises Forbidden."""
 
-    def __init__(
-        self,
-        elements: Elements,
-        limits: LimitConfig,
-        cluster_version: Callable[[], int],
-        policy: WritePolicy,
-    ) -> None:
-        super().__init__(elements, limits, cluster_version, allowed=True)
+    def __init__(self, elements: Elements, limits: LimitConfig, policy: WritePolicy) -> None:
+        super().__init__(elements, limits, allowed=True)
         self._policy: Final = policy
 
     def require(self, action: WriteAction, subject: Subject, key: str | None = None) -> None:

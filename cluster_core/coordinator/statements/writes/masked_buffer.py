@@ -15,7 +15,7 @@ fixed while it runs, since the planner assumes that a change of labels leaves pr
 ``SET n:Employee, n.salary = n.salary + 1`` must not read null. The next statement gets a new mask.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
@@ -57,14 +57,9 @@ class MaskedBuffer(CheckedBuffer):
     is_masked = True
 
     def __init__(
-        self,
-        elements: Elements,
-        limits: LimitConfig,
-        cluster_version: Callable[[], int],
-        policy: WritePolicy,
-        reader: RestrictedReader,
+        self, elements: Elements, limits: LimitConfig, policy: WritePolicy, reader: RestrictedReader
     ) -> None:
-        super().__init__(elements, limits, cluster_version, policy)
+        super().__init__(elements, limits, policy)
         self._reader: Final = reader
         reader.keeps_originals = True
         self.unmasked = {}

@@ -1,6 +1,6 @@
 """Write buffer: a transaction's uncommitted changes, indexed so that it can read its own writes."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain, compress, count, filterfalse, repeat
 from operator import add, attrgetter
 from struct import Struct
@@ -28,7 +28,6 @@ from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, RequestError, TooLarge
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, usage_of
 from cluster_core.graph.model.blocks import present
-from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
 from cluster_core.graph.requests.operations import CreateNode
@@ -113,14 +112,7 @@ class WriteBuffer:
     rewritten: Collection[bytes] = ()
     """The elements that get a new version even if unchanged, lest its absence confirm a guess."""
 
-    def __init__(
-        self,
-        elements: Elements,
-        limits: LimitConfig,
-        cluster_version: Callable[[], int],
-        *,
-        allowed: bool,
-    ) -> None:
+    def __init__(self, elements: Elements, limits: LimitConfig, *, allowed: bool) -> None:
         self.touched: Final[dict[bytes, Element]] = {}
         """Created, changed and deleted elements by identity, in order of their first change."""
         self.unmasked = self.touched
@@ -143,7 +135,6 @@ class WriteBuffer:
         self._elements = elements
         self._limits = limits
         self._has_float_lists = "float-lists" in limits.neo4j_behaviours
-        self._cluster_version = cluster_version
         self._is_allowed = allowed
         self._before: dict[bytes, State | None] = {}
         """The state of each element before the current statement changed it, or None if it is
@@ -389,7 +380,6 @@ class WriteBuffer:
             return admitted
         check_operation(CreateNode((), admitted), self._limits)
         self._has_long_values = True
-        check_storable(admitted, self._cluster_version())
         if len(self._valid_names) < _VALIDATED_MAX:
             self._valid_names.update(admitted)
         self._elements.weigh_properties(admitted)

@@ -119,19 +119,6 @@ async def test_unrelated_writes_do_not_outdate_a_large_read_set(monkeypatch):
         assert await count(cluster) == 2
 
 
-async def test_older_servers_get_no_large_transaction(monkeypatch):
-    monkeypatch.setattr(cid_assignment, "OPERATIONS_MAX", 70)
-    async with started() as cluster:
-        monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
-        monkeypatch.setattr(cluster.node.default.executor._transactions, "_segmented", None)
-        await cluster.execute_cypher(STAR)
-        with pytest.raises(TooLarge, match=r"IN TRANSACTIONS.*cluster version 8"):
-            await cluster.execute_cypher("UNWIND range(1, 71) AS i CREATE ()")
-        with pytest.raises(TooLarge, match="transaction_detach_edges_max"):
-            await cluster.execute_cypher("MATCH (h:Hub) DETACH DELETE h")
-        assert await count(cluster) == 31
-
-
 async def test_transactions_share_the_memory_budget_until_they_end(monkeypatch):
     monkeypatch.setattr(write_memory, "STEP_BYTES", 30)
     async with started(transaction_memory_bytes_max=100 * write_memory.CHANGE_BYTES) as cluster:

@@ -242,12 +242,10 @@ async def test_a_refused_batch_writes_nothing(statement, error):
         assert (await cluster.execute_cypher("MATCH (a) RETURN sum(a.n)")).rows == [[210]]
 
 
-@pytest.mark.parametrize(("version", "is_packed"), [(7, False), (8, True)])
-async def test_write_sets_wait_for_the_cluster_version(version, is_packed, monkeypatch):
+async def test_a_statement_under_a_key_commits_once_as_write_sets(monkeypatch):
     sent = []
 
     async def recording(context, store):
-        monkeypatch.setattr(context.router, "cluster_version", lambda: version)
         sent.append(await write_sets.commit_item(context, store))
         return sent[-1]
 
@@ -256,7 +254,7 @@ async def test_write_sets_wait_for_the_cluster_version(version, is_packed, monke
         for _ in range(2):
             await cluster.execute_cypher(BATCH, idempotency_key="once")
         assert (await cluster.execute_cypher("MATCH (a) RETURN count(a)")).rows == [[20]]
-    assert {bool(item.write_sets) for item in sent if item} == {is_packed}
+    assert {bool(item.write_sets) for item in sent if item} == {True}
 
 
 LINKED = "UNWIND range(1, $count) AS n CREATE (:A {n: n})-[:T {v: n}]->(:B)"
@@ -276,16 +274,21 @@ def loaded_edges(monkeypatch):
     return loaded
 
 
-@pytest.mark.parametrize(("version", "count", "loads"), [(7, 3, 3), (8, 3, 0), (8, 20, 0)])
+@pytest.mark.parametrize(
+    ("is_packed", "count", "loads"), [(False, 3, 3), (True, 3, 0), (True, 20, 0)]
+)
 async def test_only_operations_need_the_records_of_deleted_edges(
-    version, count, loads, loaded_edges, monkeypatch
+    is_packed, count, loads, loaded_edges, monkeypatch
 ):
     async with single_node(CONFIG) as cluster:
         await cluster.execute_cypher(UNIQUE)
         await cluster.execute_cypher("CREATE INDEX FOR ()-[t:T]-() ON (t.v)")
         await cluster.execute_cypher("CALL db.awaitIndexes()")
         await cluster.execute_cypher(LINKED, {"count": count})
-        monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: version)
+        if not is_packed:
+            monkeypatch.setattr(
+                write_sets, "as_write_sets", lambda _, store: write_sets.as_operations(store)
+            )
         deletion = "UNWIND range(1, $count) AS n MATCH (:A {n: n})-[t]->() DELETE t"
         result = await cluster.execute_cypher(deletion, {"count": count})
         assert (result.effects.relationships_deleted, len(loaded_edges)) == (count, loads)

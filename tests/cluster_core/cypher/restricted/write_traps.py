@@ -100,7 +100,9 @@ async def updates_keep_hidden_properties_and_their_indexes(office):
 
 @trap()
 async def a_commit_as_operations_keeps_them_too(office):
-    with patch.object(write_sets, "WRITE_SETS", 1_000):
+    with patch.object(
+        write_sets, "as_write_sets", lambda _, store: write_sets.as_operations(store)
+    ):
         await office.clerk(f"{ADA} REMOVE a.pin")
         await office.clerk(f"{ADA}-[r]->() SET a = {{name: 'Ada', x: 1}} REMOVE r.pin")
         assert await office.admin(f"{ADA}-[r]->() RETURN a.salary, a.x, r.pin") == [[7001, 1, None]]

@@ -12,7 +12,6 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.reads import snapshot_reader
 from cluster_core.coordinator.statements.writes import write_overlay
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.planner import queries
@@ -211,9 +210,7 @@ async def test_a_merge_at_a_hub_examines_each_relationship_once(pattern):
     assert 0 < nodes.call_count < 500
 
 
-@pytest.mark.parametrize("needed_version", [0, 1_000])
-async def test_parallel_edges_are_found_across_responses(needed_version, monkeypatch):
-    monkeypatch.setattr(snapshot_reader, "PAIR_LOOKUPS", needed_version)
+async def test_parallel_edges_are_found_across_responses(monkeypatch):
     monkeypatch.setattr(pairs, "ENTRIES_MAX", 3)
     async with single_node(CONFIG) as node:
         await rows_of(

@@ -8,7 +8,6 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, GRANT_TIMEOUT_S
 from cluster_core.replication.messaging.rpc import PeerRpc
 from tests.simulation.harness.network import NetworkFaults
@@ -86,17 +85,6 @@ def test_the_lowest_server_runs_the_rounds_of_concurrent_readers(sent: Sent) -> 
         latencies = await read_everywhere(world, reads=20)
         assert senders(sent, "snapshot") == {world.nodes[0].name}
         assert sent.total() < 1.5 * len(latencies)
-
-    play_steadily(scenario)
-
-
-def test_no_round_is_delegated_below_its_cluster_version(sent: Sent) -> None:
-    async def scenario(world: World) -> None:
-        await at_home(world)
-        for node in world.nodes:
-            node.cluster.node.default.router.cluster_version = lambda: DELEGATED_SNAPSHOTS - 1
-        await read_everywhere(world, reads=10)
-        assert {method for _, method, _ in sent} <= {"snapshot", "release"}
 
     play_steadily(scenario)
 

@@ -22,17 +22,6 @@ def test_both_levels_keep_their_guarantees_while_locks_are_dropped():
     assert set(levels_of(made)) == {False, True}
 
 
-@pytest.mark.full
-def test_read_committed_begins_when_the_cluster_version_rises():
-    """The upgrade comes at a random time, so one run may end before the version has risen."""
-    levels = set()
-    for seed in 5, 12, 19:
-        made = run(seed, seconds=20, pace=4, clients=0, bank_clients=0, isolation_clients=2)
-        assert any(line.endswith("is upgraded") for line in made.world.trace)
-        levels.update(levels_of(made))
-    assert levels == {False, True}
-
-
 def test_a_deletion_that_lost_its_locks_leaves_no_dangling_relationship():
     play(0, lost_locks.delete_a_node_that_gets_a_link)
 

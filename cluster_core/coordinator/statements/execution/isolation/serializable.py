@@ -15,7 +15,6 @@ from typing import Final
 
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.execution.isolation.base import Isolation, TransactionScope
 from cluster_core.coordinator.statements.execution.isolation.history import History, ReplayDiffers
 from cluster_core.coordinator.statements.execution.isolation.stale_locks import StaleLock
@@ -210,8 +209,7 @@ class Serializable(Isolation):
 
     def _may_speculate(self, statement: Statement) -> bool:
         return (
-            self._context.router.cluster_version() >= CLAIMS
-            and not self._is_contended(statement)
+            not self._is_contended(statement)
             and self._context.speculation.should_try(statement.text)
             and self._context.speculate(self.store.snapshot_reader)
         )

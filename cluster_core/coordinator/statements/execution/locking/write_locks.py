@@ -27,8 +27,6 @@ the transaction has read. ``reservation_policy.py`` decides that.
 Under ``yield``, an explicit transaction that was preempted, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
 its locks would block again. Such a statement only validates its targets.
-
-Below cluster version ``CLAIMS``, a transaction claims nothing, and relies on validation alone.
 """
 
 from collections.abc import Callable
@@ -37,7 +35,6 @@ from typing import Final
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.locking import reservation_policy as policy
@@ -239,12 +236,12 @@ class WriteLocks:
         claim, merged, needs_precision = await _covering(self._builder_of(store), coverage)
         if replayed is None or self._is_unrefined:
             claim.precision = self._unrefined_lock()
-        elif self._has_claims and needs_precision:
+        elif needs_precision:
             lock = self._leased().precision_lock(store, replayed, merged)
             claim.precision = lock or self._unrefined_lock()
         elif self._lease is not None:
             claim.precision = self._lease.extended_lock(store, replayed)
-        if not (self._has_claims and (facts.has_reserved or claim.is_reservation)):
+        if not (facts.has_reserved or claim.is_reservation):
             return await self._claim(store, claim, deadline)
         lease = self._leased()
         lease.keep(merged, claim.reads)
@@ -282,7 +279,7 @@ class WriteLocks:
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
         """Reserve what a contended statement that only reads has searched, unless it must wait."""
-        if self._is_optimistic or not (_has_searched(store) and self._has_claims):
+        if self._is_optimistic or not _has_searched(store):
             return True
         claimant = self._begin()
         self._leased().is_needed = self._is_unrefined = True
@@ -344,10 +341,6 @@ class WriteLocks:
             self._floor = self._context.clock.latest
 
     @property
-    def _has_claims(self) -> bool:
-        return self._claimant is not None or self._context.router.cluster_version() >= CLAIMS
-
-    @property
     def _has_lapsed(self) -> bool:
         return self._lease is not None and self._lease.has_lapsed
 
@@ -381,8 +374,6 @@ class WriteLocks:
         self, store: SnapshotStore, claim: Claim, deadline: float, *, validates: bool = True
     ) -> bool:
         since = store.snapshot_reader.timestamp
-        if not self._has_claims:
-            return True
         claimant = self._claimant
         claim = claim.beyond(Claim() if claimant is None else claimant.claimed)
         if claim or (claimant is not None and claimant.needs_renewal):

@@ -13,7 +13,6 @@ from contextlib import aclosing
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
-from cluster_core.common.versioning.versions import SEGMENTS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
@@ -90,13 +89,12 @@ class Deletion:
         """Delete the relationships of ``nodes``. Stop at the first hub, and return it."""
         limits = self._context.limits
         most = min(limits.transaction_detach_edges_max, limits.detach_edges_max)
-        has_hubs = self._context.router.cluster_version() >= SEGMENTS
         degrees: Counter[EntityId] = Counter()
         async with aclosing(self._links(nodes, typed=True)) as pieces:
             async for links in pieces:
                 for node, count in zip(links.nodes, links.counts, strict=False):
                     degrees[node] += count
-                    if degrees[node] > most and has_hubs and len(node) == ID_BYTES:
+                    if degrees[node] > most and len(node) == ID_BYTES:
                         return node
                 for some in in_chunks(self._overlay.relationships_in(links), CHUNK):
                     for relationship in some:

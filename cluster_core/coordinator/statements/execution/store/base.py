@@ -4,7 +4,6 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.services.deletion import Deletion
@@ -71,7 +70,7 @@ class StoreBase:
         memory = self._context.governor.memory
         self.account = MemoryAccount(memory, limits.transaction_memory_bytes_max)
         self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
-        basics = self._elements, limits, self._context.router.cluster_version
+        basics = self._elements, limits
         if (policy := self._context.write_policy) is None or not writes:
             self.changes = WriteBuffer(*basics, allowed=writes and snapshot_reader.policy is None)
         elif isinstance(snapshot_reader, RestrictedReader):
@@ -107,7 +106,7 @@ class StoreBase:
     def node_usage(self) -> NodeUsage | None:
         """The labels and properties that matter in the nodes that were only read."""
         tracker = self.snapshot_reader.read_tracker
-        if tracker is None or self._context.router.cluster_version() < CLAIMS:
+        if tracker is None:
             return None
         usage = union(tracker.usage, self.changes.assigned)
         if (policy := self._context.policy) is not None:
