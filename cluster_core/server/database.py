@@ -54,7 +54,6 @@ from cluster_core.coordinator.statements.activity.reports import StatementReport
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.write.delivery import Delivery
-from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import NotFound
@@ -315,14 +314,6 @@ class Database:
             ),
             Merges(
                 self.indexes, owners, delivery, config.limits, self.partitions, self._server.random
-            ),
-            Format1Requests(
-                self.engine,
-                self.clock,
-                config,
-                self.partitions,
-                delivery,
-                self.queries.locate_edges,
             ),
             self._server.budgets.writes,
         )

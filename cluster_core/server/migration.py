@@ -43,7 +43,6 @@ from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
 from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER, partition_table
 from cluster_core.common.durable_files import sync_path, write_atomically
-from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.resources import descriptors
 from cluster_core.common.types import (
@@ -60,7 +59,6 @@ from cluster_core.common.versioning.data_format import (
     declared_format,
     has_data,
 )
-from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import FolderInUse, StorageFailed, StorageFull
 from cluster_core.graph.evaluation.parts import (
     LARGE_DETACH,
@@ -421,12 +419,7 @@ def _convert_server(old: _OldStore, new: RocksEngine) -> InitialCluster | None:
     """Convert the identity, the clock and the founding. Return None if no cluster was founded."""
     _, name, store_id = _decode_identity(old.get(RAFT, _IDENTITY) or b"")
     ceiling = old.get(RAFT, CEILING_KEY) or bytes(_TIME)
-    now = max(int.from_bytes(ceiling), first_of_ms(time.time_ns() // 1_000_000))
-    records = {
-        _IDENTITY: msgspec.msgpack.encode((name, store_id)),
-        CEILING_KEY: ceiling,
-        MIGRATED_AT: now.to_bytes(_TIME),
-    }
+    records = {_IDENTITY: msgspec.msgpack.encode((name, store_id)), CEILING_KEY: ceiling}
     stored = {key: old.get(RAFT, key) for key in (_PROPOSED, _FOUNDED)}
     foundings = {key: _convert_initial_cluster(value) for key, value in stored.items() if value}
     records |= {key: msgspec.msgpack.encode(one) for key, one in foundings.items()}

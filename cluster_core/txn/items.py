@@ -83,7 +83,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     owner: int = 0
     """The number of the transaction's claims (``claims/``), if it has any."""
     known_results: list[OperationResult] = []
-    """With ``asks``, the response to store if there is none. Up to 0.7.0, a leader only reads."""
+    """With ``asks``, the response to store if there is none."""
 
     def __post_init__(self) -> None:
         if not (self.operations or self.write_sets or self.segmented or self.dedupe):

@@ -86,7 +86,7 @@ async def write_graph(server):
 
 
 async def keyed_requests(server):
-    """Requests of every kind under Idempotency-Keys. Repeating them writes nothing."""
+    """Requests of every kind under Idempotency-Keys, which leave their records in the folder."""
 
     def one(key, operation):
         return server.execute_operation(operation, idempotency_key=key)
@@ -101,21 +101,15 @@ async def keyed_requests(server):
         BatchOperation(CreateEdge("met", cat, b""), None, {"target_cid": "new"}),
     ]
     bulk = [BatchOperation(CreateNode(("Bulk",), {"n": n})) for n in range(BULK)]
-    return [
-        *guests,
-        met,
-        await one("update", UpdateNode(ann, {"seat": 1})),
-        await one("later update", UpdateNode(ann, {"seat": 2})),
-        await one("update edge", UpdateEdge(met.digest, {"at": "tea"})),
-        await one("delete edge", DeleteEdge(met.digest)),
-        await server.execute_transaction(mixed, idempotency_key="transaction"),
-        await one("move", UpdateNode(cat, {"seat": 3})),
-        await server.execute_batch(
-            [*mixed, BatchOperation(DeleteNode(dan))], idempotency_key="batch"
-        ),
-        await one("move again", UpdateNode(cat, {"seat": 4})),
-        _summary(await server.execute_batch(bulk, idempotency_key="bulk")),
-    ]
+    await one("update", UpdateNode(ann, {"seat": 1}))
+    await one("later update", UpdateNode(ann, {"seat": 2}))
+    await one("update edge", UpdateEdge(met.digest, {"at": "tea"}))
+    await one("delete edge", DeleteEdge(met.digest))
+    await server.execute_transaction(mixed, idempotency_key="transaction")
+    await one("move", UpdateNode(cat, {"seat": 3}))
+    await server.execute_batch([*mixed, BatchOperation(DeleteNode(dan))], idempotency_key="batch")
+    await one("move again", UpdateNode(cat, {"seat": 4}))
+    await server.execute_batch(bulk, idempotency_key="bulk")
 
 
 async def read_graph(server):
@@ -132,12 +126,10 @@ async def read_graph(server):
                 found += sorted(edges, key=lambda edge: edge.digest)
         return found
 
-    retried = await keyed_requests(server)
     changes = await read_changes(server)
     few = [change for change in changes if "Bulk" not in change.labels]
     by_name = FindNodes(labels=("Person",), order_by=(OrderBy("name"),))
     found = {
-        "retried": retried,
         "changes": [(one.op, one.cid, one.version, one.labels, one.timestamp) for one in few],
         "change count": [len(changes)],
         "indexes": [(one.label, one.property, one.state) for one in await server.indexes()],

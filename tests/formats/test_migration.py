@@ -17,16 +17,15 @@ import pytest
 
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
-from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
-from cluster_core.errors import IdempotencyKeyReused, StorageFailed
-from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
+from cluster_core.errors import StorageFailed
+from cluster_core.graph.requests.operations import UpdateNode
 from cluster_core.scan.plan import FindNodes
 from cluster_core.server.migration import migrate, needs_migration
 from cluster_core.storage import RocksEngine, keys
 from kotoba_server.cli.commands import recover
 from kotoba_server.command_errors import CommandFailed
 from tests.formats.folder import KEPT, unpack
-from tests.formats.format1_graph import BULK, opened, read_changes, read_graph
+from tests.formats.format1_graph import opened, read_changes, read_graph
 
 CURRENT_FORMAT = b'{"format":%d}' % FORMAT_VERSION
 SHARDS = 4
@@ -52,7 +51,7 @@ def files(folder):
 def stored(folder):
     with closing(RocksEngine(folder)) as engine:
         scans = (engine.scan(family, b"", b"\xff" * 9) for family in (RAFT, DATA))
-        return [[pair for pair in scan if pair[0] != MIGRATED_AT] for scan in scans]
+        return list(map(list, scans))
 
 
 def assert_refused_unchanged(folder, reason):
@@ -79,15 +78,6 @@ async def test_migrated_entities_and_indexes_take_writes(folder):
         assert not (await server.execute_query(FindNodes(labels=("Countess",)))).rows
         lost = [change.lost_labels for change in await read_changes(server) if change.lost_labels]
         assert lost == [("Person",), ("Countess",)]
-
-
-async def test_an_old_idempotency_key_cannot_be_reused(folder):
-    other = CreateNode(("Other",))
-    async with opened(folder) as server:
-        with pytest.raises(IdempotencyKeyReused):
-            await server.execute_operation(other, idempotency_key="guest 0")
-        with pytest.raises(IdempotencyKeyReused):
-            await server.execute_batch([BatchOperation(other)] * BULK, idempotency_key="bulk")
 
 
 @pytest.mark.parametrize("said", [CURRENT_FORMAT, b'{"format":2}', b'{"format":1}', b"\xff"])

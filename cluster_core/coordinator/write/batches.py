@@ -16,7 +16,6 @@ from cluster_core.coordinator.write.delivery import (
     Delivery,
     Outcome,
 )
-from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.idempotent_merges import IdempotentMerges
 from cluster_core.coordinator.write.item_builder import (
     BatchOrigin,
@@ -79,9 +78,7 @@ class Batches:
         assembler: Assembler,
         transactions: Transactions,
         merges: Merges,
-        format1: Format1Requests,
     ) -> None:
-        self._router = router
         self._partitions = router.partitions
         self._delivery = delivery
         self._limits = limits
@@ -90,7 +87,6 @@ class Batches:
         self._assembler = assembler
         self._transactions = transactions
         self._merges = merges
-        self._format1 = format1
 
     async def execute(
         self,
@@ -127,15 +123,12 @@ class Batches:
     ) -> BatchOrigin:
         """Bind ``key`` to this batch and its placement scheme. Raises IdempotencyKeyReused.
 
-        If a release without packing began the batch, it stays unpacked.
+        If the key's stored record is that of an unpacked batch, it stays unpacked.
         """
         content_hash = await fingerprint_in_pauses(operations)
         origin = BatchOrigin(principal, key, batch_name(principal, key), content_hash)
         creations = sum(isinstance(one.operation, CreateNode) for one in operations)
-        is_format1 = self._format1.may_exist and await self._format1.has_batch(
-            operations, principal, key, content_hash, deadline
-        )
-        if creations >= PACKED_MIN and not is_format1:
+        if creations >= PACKED_MIN:
             asked = self._assembler.named(
                 key, principal, fingerprint_of_batch(content_hash, packed=True)
             )
@@ -186,14 +179,6 @@ class Batches:
                 (position, with_response_name(item, origin, position)) for position, item in found
             ]
             items.sort(key=itemgetter(0))
-        if origin.key is not None and self._format1.may_exist:
-            asked = [(position, item.operation) for position, item in items]
-            first = await self._format1.batch_outcomes(
-                asked, origin.principal, origin.key, deadline
-            )
-            for position, answered in first.items():
-                outcomes[position] = answered
-            items = [(position, item) for position, item in items if position not in first]
         results = await self._delivery.each([item for _, item in items], eventual, deadline)
         for (position, _), result in zip(items, results, strict=True):
             outcomes[position] = result

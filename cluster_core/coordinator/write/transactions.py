@@ -19,7 +19,6 @@ from cluster_core.coordinator.write.delivery import (
     client_error,
     unknown,
 )
-from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import LATE, PAUSE_S, Merges, TransactionLookups
 from cluster_core.errors import (
     Conflict,
@@ -47,13 +46,10 @@ __all__ = ["Transactions"]
 class Transactions:
     """Executes the transactions that ``Writes`` has admitted."""
 
-    def __init__(
-        self, delivery: Delivery, assembler: Assembler, merges: Merges, format1: Format1Requests
-    ) -> None:
+    def __init__(self, delivery: Delivery, assembler: Assembler, merges: Merges) -> None:
         self._delivery = delivery
         self._assembler = assembler
         self._merges = merges
-        self._format1 = format1
 
     async def execute(
         self,
@@ -68,12 +64,6 @@ class Transactions:
         lookups = TransactionLookups(self._merges, operations)
         if idempotency_key is None:
             return await self._find_and_transact(lookups, None, principal, b"", deadline)
-        if self._format1.may_exist:
-            first = await self._format1.transaction(
-                operations, principal, idempotency_key, deadline
-            )
-            if first is not None:
-                return first
         content_hash = await fingerprint_in_pauses(operations)
         try:
             return await self._find_and_transact(
@@ -102,17 +92,15 @@ class Transactions:
     ) -> Outcome | None:
         """Answer an operation that is known to have no effect, and store a result under ``key``.
 
-        A stored response takes precedence. Returns None if the operation must be executed after
-        all, because of an older release's leader or records. Without ``outcome``, it only reads.
+        A stored response takes precedence. Without ``outcome``, it only reads, and returns None if
+        no response is stored.
         """
-        if self._format1.may_exist:
-            return None
         results = [outcome] if isinstance(outcome, OperationResult) else []
         item = self._assembler.named(key, principal, await fingerprint_in_pauses([operation]))
         item = msgspec.structs.replace(item, asks=True, known_results=results)
         if stored := (await self._delivery.transaction(item, deadline)).results:
             return operation.answer(stored[0])
-        return None if results else outcome
+        return outcome
 
     async def refuse(
         self, asked: TransactionItem, error: RequestError, deadline: float

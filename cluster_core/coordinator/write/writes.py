@@ -23,7 +23,6 @@ from cluster_core.coordinator.write.delivery import (
     Delivery,
     Outcome,
 )
-from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.item_builder import (
     ItemBuilder,
     LocateEdges,
@@ -85,11 +84,9 @@ class Writes:
         locate: LocateEdges,
         address_of: Callable[[NodeId], str | None],
         merges: Merges,
-        format1: Format1Requests,
         admission: WriteAdmission,
     ) -> None:
         self.merges = merges
-        self._format1 = format1
         self._is_paced = False
         self.processed = 0
         self.failures: Final = Counter(dict.fromkeys(_WATCHED, 0))
@@ -104,7 +101,7 @@ class Writes:
             self._placement, config.limits, router.partitions, random, locate
         )
         self._items = ItemBuilder(self._placement, config.limits, router.partitions, random, locate)
-        self._transactions = Transactions(delivery, self._assembler, merges, format1)
+        self._transactions = Transactions(delivery, self._assembler, merges)
         self._batches = Batches(
             router=router,
             delivery=delivery,
@@ -114,7 +111,6 @@ class Writes:
             assembler=self._assembler,
             transactions=self._transactions,
             merges=merges,
-            format1=format1,
         )
         self._admission = admission
 
@@ -134,13 +130,6 @@ class Writes:
         admitted = self._enter(1)
         try:
             item: Item | OperationResult | None
-            if idempotency_key is not None and self._format1.may_exist:
-                first = await self._format1.operation(
-                    operation, principal, idempotency_key, deadline
-                )
-                if first is not None:
-                    self.processed += 1
-                    return first
             if idempotency_key is not None and not isinstance(operation, CreateNode):
                 item = await self._claimed(operation, idempotency_key, principal, deadline)
             elif (

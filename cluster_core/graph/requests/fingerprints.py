@@ -36,7 +36,6 @@ __all__ = [
     "fingerprint",
     "fingerprint_of_batch",
     "fingerprint_with_refs",
-    "format1_batch_name",
     "key_hash",
     "request_name",
     "transaction_fingerprint",
@@ -122,12 +121,6 @@ def request_name(principal: str, idempotency_key: str) -> bytes:
 def batch_name(principal: str, idempotency_key: str) -> bytes:
     """Like :func:`request_name`, for a batch."""
     return _record_name(principal, idempotency_key, _BATCH)
-
-
-def format1_batch_name(principal: str, idempotency_key: str) -> bytes:
-    """Return the name that :func:`batch_name` produced in format 1."""
-    name: bytes = key_hash(principal, idempotency_key, _BATCH).digest()[:NONCE_BYTES]
-    return name
 
 
 def answer_name(batch: bytes, index: int) -> bytes:

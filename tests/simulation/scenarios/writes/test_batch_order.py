@@ -5,7 +5,6 @@ from contextlib import suppress
 from itertools import count
 from random import Random
 
-import msgspec
 import pytest
 
 from cluster_core.coordinator.write import merges
@@ -26,7 +25,6 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.replication.replica import Replica
 from cluster_core.txn import executor as executor_module
-from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
@@ -220,21 +218,12 @@ def test_changes_of_an_edge_are_pipelined_in_order(monkeypatch, lost):
     play(1, scenario)
 
 
-@pytest.mark.parametrize("has_old_leaders", [False, True])
-def test_a_retry_executes_no_repeat_again(monkeypatch, has_old_leaders):
-    execute = AtomicExecutor._execute
-
-    def without_known_results(executor, item, deadline):
-        return execute(executor, msgspec.structs.replace(item, known_results=[]), deadline)
-
+def test_a_retry_executes_no_repeat_again():
     async def scenario(world):
         await with_users(world)
         operations = [merge_edge({"n": 1})] * 6
-        if has_old_leaders:
-            monkeypatch.setattr(AtomicExecutor, "_execute", without_known_results)
         first = await batch(world.nodes[1], operations, idempotency_key="key")
         await cypher(world.nodes[0], "MATCH ()-[r:KNOWS]->() SET r.n = 2")
-        monkeypatch.setattr(AtomicExecutor, "_execute", without_known_results)
         assert await batch(world.nodes[2], operations, idempotency_key="key") == first
         assert await cypher(world.nodes[0], "MATCH ()-[r:KNOWS]->() RETURN r.n") == [[2]]
 
@@ -281,28 +270,6 @@ def test_a_stored_response_answers_no_repeat_that_has_yet_to_run(monkeypatch):
         await cypher(world.nodes[0], "MATCH (u:User {id: 1}) DELETE u")
         await batch(world.nodes[2], operations, idempotency_key="key")
         assert await cypher(world.nodes[0], "MATCH (u:User {id: 1}) RETURN u.n") == [[1]]
-
-    play(1, scenario)
-
-
-def test_repeats_do_not_compete_for_locks_at_leaders_that_store_no_known_response(monkeypatch):
-    execute, running, overlaps = AtomicExecutor._execute, [], []
-
-    async def as_in_0_7_0(executor, item, deadline):
-        running.append(item)
-        overlaps.append(sum(bool(other.operations) for other in running))
-        try:
-            older_item = msgspec.structs.replace(item, known_results=[])
-            return await execute(executor, older_item, deadline)
-        finally:
-            running.remove(item)
-
-    async def scenario(world):
-        await with_users(world)
-        monkeypatch.setattr(AtomicExecutor, "_execute", as_in_0_7_0)
-        done = await batch(world.nodes[1], [merge_edge({"n": 1})] * 12, idempotency_key="key")
-        assert all(isinstance(outcome, OperationResult) for outcome in done)
-        assert max(overlaps) == 1
 
     play(1, scenario)
 
