@@ -129,8 +129,8 @@ def require_record_quota(replica: Replica, dedupe: bytes) -> None:
 
 
 def exceeds_record_quota(error: Overloaded) -> bool:
-    """Servers up to 0.7.0 send the name only in the detail, and look for it there."""
-    return _QUOTA in error.extra.get("name", error.detail)
+    """Return True if ``error`` is that of :func:`require_record_quota`."""
+    return error.extra.get("name") == _QUOTA
 
 
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRecord) -> None:

@@ -237,9 +237,9 @@ class VersionSource:
     ) -> AsyncGenerator[VersionPage]:
         """Yield the snapshot at ``point``, or with ``since`` the later versions up to it.
 
-        Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
-        a release that does not know the request. Partitions outside ``held`` come stripped. Without
-        a ``scope``, the caller must take account of :attr:`VersionPage.hubs`.
+        Finished partitions are entered in ``states``. Raises a KotobaError. Partitions outside
+        ``held`` come stripped. Without a ``scope``, the caller must take account of
+        :attr:`VersionPage.hubs`.
         """
         page, options = last or VersionPage(), (self.timeout_ms, held, scope, scope is None)
         while partitions:

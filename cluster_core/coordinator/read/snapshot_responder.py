@@ -31,7 +31,7 @@ class RoundRequest(msgspec.Struct, array_like=True, frozen=True):
     hold_ms: int
     known: int
     is_for_clients: bool = False
-    """Up to 0.5.0, a server paces its bulk work while such requests arrive."""
+    """Unused. It keeps the position of the next field."""
     is_shared: bool = False
     """True if the runner's last verified round served the readers of several servers."""
 

@@ -253,10 +253,11 @@ class SnapshotRunner:
         deadline = within(max(PATIENCE_S + self._host.slack_s, hold_s))
         # Build the frames before raising the local clock. A frame that carried T to a server ahead
         # of the request would let it write above T before it holds anything.
-        flags = self._host.pacer.is_active, self.is_shared
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
-            request = RoundRequest(round_.number, timestamp, int(hold_s * 1000), known, *flags)
+            request = RoundRequest(
+                round_.number, timestamp, int(hold_s * 1000), known, is_shared=self.is_shared
+            )
             answer = self._rpc.ask(peer, "snapshot", _encode(request), deadline=deadline)
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))

@@ -162,7 +162,7 @@ class Assembler:
     ) -> TransactionResult:
         """Expand ``result`` to one result for each operation of the request.
 
-        A response stored by an earlier release may lack the results of folded updates.
+        A response in an old store may lack the results of folded updates.
         """
         if item.workers and len(result.results) == len(workers):
             return created_once(result)

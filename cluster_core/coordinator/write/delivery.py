@@ -5,7 +5,7 @@ outcome is unknown, so only idempotent writes are retried: those with an Idempot
 creations, whose nonce yields the same entity.
 
 A leader first refuses a write that a claim blocks. It is then sent again to wait there, so that
-this server knows which of its requests wait (``admission.py``). A leader of 0.6.0 waits at once.
+this server knows which of its requests wait (``admission.py``).
 """
 
 import asyncio

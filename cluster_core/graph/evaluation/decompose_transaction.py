@@ -105,9 +105,9 @@ class StateRequest(msgspec.Struct, array_like=True, frozen=True):
     group: GroupId
     entities: list[Digest]
     detached: list[Digest]
-    labels: list[str] | None = None
+    labels: list[str] = []
     """The labels that the operations give to entities. Only the unique indexes of these and of the
-    records are needed. An older server sends None, for all.
+    records are needed.
     """
 
 
@@ -192,7 +192,7 @@ def show(want: StateRequest, view: View, limits: LimitConfig) -> FetchedState:
         adjacency += view.edges(keys.in_prefix(view.group, vertex), bound)
     found, indexes = [(key, view.newest(key)) for key in records], view.unique_indexes
     of_edges = view.edge_indexes
-    if (indexes or of_edges) and want.labels is not None:
+    if indexes or of_edges:
         stored = (label for _, it in found if it and it[1] for label in record_labels(it[1]))
         labels = (*want.labels, *stored)
         indexes = {label: indexes[label] for label in labels if label in indexes}

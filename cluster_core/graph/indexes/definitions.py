@@ -158,7 +158,8 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 def encode_definition(index: IndexDefinition) -> bytes:
     """Encode a definition, without the fields from ``kind`` on if they all have their defaults.
 
-    Without a policy, the bytes are those of older releases, which compare hashes of them.
+    Without a policy, the last field is left out too. Peers and stored backups compare hashes of
+    these bytes, so they must not change.
     """
     fields = msgspec.structs.astuple(index)
     is_basic = fields[_BASIC_FIELDS:] == _DEFAULTS[_BASIC_FIELDS:]

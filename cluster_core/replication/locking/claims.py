@@ -78,7 +78,7 @@ class Claim(msgspec.Struct, array_like=True):
     usage: NodeUsage | None = NO_USAGE
     """As in a read set."""
     precision: PrecisionLock | None = None
-    """It conflicts with no claim, and outlasts :meth:`narrow`. A server of 0.7.0 ignores it."""
+    """It conflicts with no claim, and outlasts :meth:`narrow`."""
 
     def __bool__(self) -> bool:
         return bool(

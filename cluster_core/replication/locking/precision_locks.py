@@ -101,9 +101,10 @@ class PrecisionLock(msgspec.Struct, array_like=True, frozen=True):
     refines: bool = True
     """The owner's reservation blocks only the writes that this lock blocks too."""
     details: ReadDetails | None = None
-    """None if they are unknown. A server of 0.8.0 neither sends nor uses them."""
+    """None if they are unknown, as while a statement still streams its rows."""
     shares_edges: bool = False
-    """All leaders use the details, so one may leave an edge to that of its other half."""
+    """A leader may leave an edge to that of its other half. It is set if there are details and
+    edges were read, but by a coordinator of 0.9.0 only after its first grants."""
 
 
 class NodeCandidate(NamedTuple):

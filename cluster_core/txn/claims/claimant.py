@@ -160,10 +160,6 @@ class Claimant:
         return self._requester.floor
 
     @property
-    def all_use_details(self) -> bool:
-        return self._requester.all_use_details
-
-    @property
     def waited_s(self) -> float:
         return self._waited_s + max(0.0, now() - self._waiting_since)
 

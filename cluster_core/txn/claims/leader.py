@@ -87,7 +87,7 @@ class Grant(msgspec.Struct, array_like=True, frozen=True):
     """A snapshot at this timestamp has every write that preceded the grant."""
     blockers: list[Blocker] = []
     uses_details: bool = False
-    """The server uses the details of a precision lock, which one of 0.8.0 ignores."""
+    """True in every grant. A coordinator of 0.9.0 needs it to set ``shares_edges`` in its lock."""
 
 
 class Demotion(msgspec.Struct, array_like=True, frozen=True):
@@ -128,7 +128,6 @@ REVOKED: Final = Method("claims.revoked", Codec.unsigned(8), EMPTY)
 """Tells a coordinator that one of its transactions has been preempted."""
 _DEMOTE: Final = Method("claims.demote", Demotion, EMPTY)
 _NARROW: Final = Method("claims.narrow", _Narrowing, EMPTY)
-"""A server of 0.6.0 ignores it, and keeps the reservation until its owner ends."""
 _RELEASE: Final = Method("claims.release", _Release, EMPTY)
 
 

@@ -35,15 +35,9 @@ class Requester:
         """The server to which the claims in each group were sent."""
         self.asked: dict[NodeId, bool] = {}
         """The servers that may have claims, each with True if it has confirmed that."""
-        self._uses_details: dict[NodeId, bool] = {}
         self._router = router
         self._leader = leader
         self._owner = owner
-
-    @property
-    def all_use_details(self) -> bool:
-        """True if each leader has said that it uses the details of a precision lock."""
-        return bool(self.leaders) and all(map(self._uses_details.get, self.leaders.values()))
 
     # Routing.
 
@@ -93,8 +87,6 @@ class Requester:
         grant = await self._router.rpc.call(node, ACQUIRE, request, response_due)
         if node in self.asked:
             self.asked[node] = True
-        if grant.is_granted:
-            self._uses_details[node] = grant.uses_details
         self.floor = max(self.floor, grant.floor)
         return grant
 

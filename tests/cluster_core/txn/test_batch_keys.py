@@ -181,7 +181,6 @@ async def test_a_full_idempotency_table_blocks_new_batches_but_not_retries(
     with pytest.raises(Overloaded, match="dedupe_entries_max") as refused:
         await send(cluster, PEOPLE, "more people")
     assert exceeds_record_quota(Overloaded("in other words", **refused.value.extra))
-    assert exceeds_record_quota(Overloaded(refused.value.detail))  # as 0.7.0 sends it
     assert not exceeds_record_quota(Overloaded("too many requests"))
     mine = [BatchOperation(one) for one in PEOPLE]
     digests(await cluster.execute_batch(mine, idempotency_key="people", principal="somebody else"))

@@ -151,24 +151,24 @@ async def outlast_the_timeout(world: World) -> None:
 
 
 async def list_without_some_servers(world: World) -> None:
-    """One peer is down and the other, like an older release, does not know the requests."""
+    """One peer is down and the other fails the requests."""
     await at_home(world)
-    node, down, older = world.nodes
+    node, down, failing = world.nodes
     for server in world.nodes:
         await _start(server, "RETURN 1")
     merged = await node.ask(lambda it: it.statement_statistics())
     assert [each.calls for each in merged.statements if each.statement == "RETURN ?"] == [3]
-    assert await older.ask(lambda it: it.reset_statement_statistics()) == []
+    assert await failing.ask(lambda it: it.reset_statement_statistics()) == []
     assert (await node.ask(lambda it: it.statement_statistics())).statements == []
     for method in ("activity.list", "activity.terminate", "statements.read", "index.reads"):
-        del older.cluster.node.rpc._handlers[method]
+        del failing.cluster.node.rpc._handlers[method]
     await down.crash()
     (warning,) = (await _start(node, "SHOW INDEXES")).notifications
-    assert f"{down.name}, {older.name}" in warning.description
+    assert f"{down.name}, {failing.name}" in warning.description
     listing = await _start(node, "CALL kotoba.statements() YIELD unreachable")
-    assert listing.rows == [[[down.name, older.name]]]
-    assert f"{down.name}, {older.name}" in listing.notifications[0].description
-    assert (await _running(node)).unreachable == [down.name, older.name]
+    assert listing.rows == [[[down.name, failing.name]]]
+    assert f"{down.name}, {failing.name}" in listing.notifications[0].description
+    assert (await _running(node)).unreachable == [down.name, failing.name]
     assert (await node.ask(lambda it: it.terminate_transaction("x"))).outcome == "unknown"
-    await older.crash()
+    await failing.crash()
     assert (await _start(node, "SHOW TRANSACTIONS YIELD server")).rows == [[node.name]]

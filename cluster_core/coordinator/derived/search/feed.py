@@ -93,7 +93,7 @@ class VersionFeed:
         pages = self._source.snapshot(partitions, point, cursor, scope=_scope_of(index))
         async with aclosing(pages):
             async for page in pages:
-                changes = await _changes_of(index, structure, page, point.timestamp, True)
+                changes = await _changes_of(index, structure, page)
                 yield changes, (len(cursor.states) + page.partial) / len(partitions)
                 if page.after:
                     await give_way()
@@ -115,7 +115,7 @@ class VersionFeed:
             pages = self._source.pages(server, some, point, since, states, scope=_scope_of(index))
             async with aclosing(pages):
                 async for page in pages:
-                    yield await _changes_of(index, structure, page, point.timestamp, False)
+                    yield await _changes_of(index, structure, page)
                     if page.after:
                         await give_way()
 
@@ -126,26 +126,16 @@ def _scope_of(index: IndexDefinition) -> ReadScope:
 
 
 async def _changes_of(
-    index: IndexDefinition,
-    structure: Structure[Any, Any],
-    page: VersionPage,
-    upto: Timestamp,
-    is_snapshot: bool,
+    index: IndexDefinition, structure: Structure[Any, Any], page: VersionPage
 ) -> list[Change]:
-    """A server of an earlier release sends all stored versions, whatever the scope."""
     kind, labels = (scope := _scope_of(index)).kind, frozenset(scope.labels)
     changes, time_slice = list[Change](), TimeSlice(_SLICE_US)
-    deletions, previous = set(page.deletions), b""
+    deletions = set(page.deletions)
     for at, (key, record) in enumerate(zip(page.keys, page.records, strict=True)):
         entity, timestamp = keys.split_version(key)
-        if is_snapshot and (timestamp > upto or entity == previous):  # the newest is first
-            continue
-        previous = entity
         if not record or record_kind(record) != kind:
             continue
         is_indexed = at not in deletions and not labels.isdisjoint(record_labels(record))
-        if is_snapshot and not is_indexed:
-            continue
         identity = keys.entity_id(entity) + b"".join(map(id_of, edge_ends(record)[:1]))
         properties = record_properties(record, index.composite) if is_indexed else {}
         indexed = {name: properties[name] for name in index.composite if name in properties}

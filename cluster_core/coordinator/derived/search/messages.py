@@ -34,10 +34,9 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     """The statistics of the whole index."""
     timeout_ms: Milliseconds
     where: list[Condition] = []
-    """No index has filter properties while a server that would ignore this is a member."""
     secondary: list[_Count] = []
     expansions: list[dict[str, _Count]] = []
-    """The rest of the statistics. A server of 0.5.0 neither sends nor needs them."""
+    """The rest of the statistics."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.point.timestamp < TIMESTAMP_MAX:

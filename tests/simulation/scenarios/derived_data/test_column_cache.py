@@ -71,7 +71,7 @@ def test_a_seed_determines_a_run_with_the_cache():
     assert first.world.fingerprint() == second.world.fingerprint()
 
 
-def test_peers_of_an_older_release_leave_the_reads_to_the_store(monkeypatch):
+def test_peers_that_fail_to_send_versions_leave_the_reads_to_the_store(monkeypatch):
     async def scenario(world):
         await populated(world)
         node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.reads import procedure_reads
 from cluster_core.replication.locking import precision_locks as matching
-from cluster_core.replication.locking.precision_locks import PrecisionLock
 from cluster_core.txn.claims.leader import ClaimLeader
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import precision_locks
@@ -218,24 +217,22 @@ def test_a_second_database_decides_as_the_first():
     play(1, scenario)
 
 
-@pytest.mark.parametrize("old", [0, 1, 2])
-def test_a_matching_edge_waits_beside_a_leader_that_ignores_the_details(old, monkeypatch):
-    acquire, older = ClaimLeader._serve_acquire, []
+def test_a_matching_edge_waits_for_a_lock_with_details_that_shares_no_edges(monkeypatch):
+    """A coordinator of 0.9.0 sends such a lock, until each leader has granted it."""
+    acquire, grants = ClaimLeader._serve_acquire, []
 
-    async def acquire_at_any_release(self, peer, request):
-        is_older = self._router.node_id in older
-        if is_older and (lock := request.claim.precision):
-            known = PrecisionLock(lock.reads, lock.statements, lock.refines)
-            request = replace(request, claim=replace(request.claim, precision=known))
-        return replace(await acquire(self, peer, request), uses_details=not is_older)
+    async def acquire_unshared(self, peer, request):
+        if lock := request.claim.precision:
+            unshared = replace(lock, shares_edges=False)
+            request = replace(request, claim=replace(request.claim, precision=unshared))
+        grants.append(grant := await acquire(self, peer, request))
+        return grant
 
     async def scenario(world):
-        older.append(world.nodes[old].name)
         await with_links(world)
         for link in (INCOMING, OUTGOING):
             await only_matches_wait(world, [BY_AUTHOR(link), UPDATE], POST(link, "u7"), [], 4)
-        older.clear()
-        await posts_of_two_authors(world)
+        assert {grant.uses_details for grant in grants if grant.is_granted} == {True}
 
-    monkeypatch.setattr(ClaimLeader, "_serve_acquire", acquire_at_any_release)
+    monkeypatch.setattr(ClaimLeader, "_serve_acquire", acquire_unshared)
     play(1, scenario)

@@ -89,23 +89,11 @@ class ReservationLease:
         extended = self._detailed(extended, store)
         return None if extended == held else extended
 
-    def shared_lock(self) -> PrecisionLock | None:
-        """Return the lock that is held, if its leaders are to test edges in another way."""
-        if (held := self._claimant.claimed.precision) is None:
-            return None
-        shared = self._shared(held)
-        return None if shared.shares_edges == held.shares_edges else shared
-
     def _detailed(self, lock: PrecisionLock, store: SnapshotStore) -> PrecisionLock:
         if lock.statements is None or self._is_streaming():
             return lock
-        return self._shared(replace(lock, details=details_of(store)))
-
-    def _shared(self, lock: PrecisionLock) -> PrecisionLock:
-        """A leader of 0.8.0 tests only the edges whose own half was read."""
         has_edges = bool(lock.reads.lists) or lock.reads.has_edge_predicate
-        can_share = lock.details is not None and self._claimant.all_use_details
-        return replace(lock, shares_edges=has_edges and can_share)
+        return replace(lock, details=details_of(store), shares_edges=has_edges)
 
     def unrefined_lock(self) -> PrecisionLock | None:
         """Return the lock that makes the reservation block all its writes again, if it does not."""

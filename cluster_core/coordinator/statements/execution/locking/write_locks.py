@@ -222,8 +222,6 @@ class WriteLocks:
             store.changes.has_read_locks = False
             is_current = await self._lock_and_reserve(store, deadline, facts, replayed)
             if not self._is_optimistic:
-                if is_current:
-                    await self._share_edges(deadline)
                 return is_current
             self._builder = None
         return self.failures > 0 or await self._are_targets_current(store, deadline)
@@ -269,12 +267,6 @@ class WriteLocks:
     async def after_read(self, store: SnapshotStore, statements: Replayed, deadline: float) -> None:
         """Add a statement that only reads to the precision lock, if the transaction has one."""
         if self._lease is not None and (lock := self._lease.extended_lock(store, statements)):
-            await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
-            await self._share_edges(deadline)
-
-    async def _share_edges(self, deadline: float) -> None:
-        """Send the precision lock again once its leaders have said how they test edges."""
-        if self._lease is not None and (lock := self._lease.shared_lock()):
             await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
