@@ -54,7 +54,7 @@ class SavedCopies:
         self._cluster = cluster
 
     def _owner(self, index: IndexDefinition, divergences: int) -> bytes:
-        """A count of 0 is left out, as in the copies of releases that have no count."""
+        """A count of 0 is left out, as in the copies that are already stored."""
         schema = index.id, index.kind, index.for_relationships, index.composite, index.search
         owner = FORMAT, self._cluster, schema
         return msgspec.msgpack.encode((*owner, divergences) if divergences else owner)

@@ -34,7 +34,7 @@ class Hits(NamedTuple):
 
 
 class Counts(NamedTuple):
-    """The statistics that a query's scores depend on. A server of 0.5.0 has only ``primary``."""
+    """The statistics that a query's scores depend on. A reduced structure has only ``primary``."""
 
     primary: list[int]
     secondary: list[int]
@@ -63,7 +63,7 @@ class Structure[Entry, Query](Protocol):
     """True if a saved copy holds the work of :meth:`maintain`, which a load need not repeat."""
 
     is_stale: bool
-    """True if it derives entries and answers as an earlier release did, and should be replaced."""
+    """True if it is reduced, or has the words of another Unicode version. It should be replaced."""
 
     is_reduced: bool
     """True if it is stale, and its replacement would be about twice as large."""

@@ -208,14 +208,9 @@ class Analyzer:
     """Rewrites the text before anything else."""
     secondary: Analyzer | None = None
     revision: int = 0
-    """Raise it when the words of a text change, so that saved indexes are renewed."""
+    """Raise it when the words of a text change, so that saved indexes are discarded."""
     cluster_version: int = SEARCH_INDEXES
     """The version from which all servers know it."""
-
-    @property
-    def first_revision(self) -> Analyzer:
-        """This analyzer as 0.5.0 had it."""
-        return replace(self, secondary=None, prepare=None, revision=0) if self.revision else self
 
     def words(self, text: str) -> list[str]:
         """Return the words of a text, with a gap in place of each stop word.

@@ -4,11 +4,12 @@ It keeps every entry in a list by row. The rows below a boundary are also in tan
 the rest. A saved copy holds the entries alone, and loading it indexes them again without analysis.
 
 With a secondary analyzer, an entry has a second field for each property. A *reduced* structure does
-without them, as 0.5.0 did, and takes half the memory.
+without them, and takes half the memory.
 """
 
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import chain, compress
 from pathlib import Path
@@ -69,7 +70,7 @@ _ROW_WORDS: Final = 8
 _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
 _FILE_VERSION: Final = 2
-"""A copy's version is this plus the revision of its analyzer. All have the same layout."""
+"""A copy's version is this plus the revision of its analyzer, negated if it is reduced."""
 _UNICODE_FILE: Final = "unicode"
 """Has the version of Unicode that split and folded a copy's words. Copies before 0.9.0 lack it."""
 _FRAME_ROWS: Final = 4096
@@ -95,9 +96,9 @@ class TextStructure:
         self._properties = tuple(properties)
         name = text_config(config)[ANALYZER]
         self._analyzer = analyzer_named(name)
-        versions = range(1, _FILE_VERSION + self._analyzer.revision + 1)
-        self._headers = [msgspec.msgpack.encode([it, name, self._properties]) for it in versions]
-        """Those of its saved copies in each release. The last one is current."""
+        version = _FILE_VERSION + self._analyzer.revision
+        self._whole_header = msgspec.msgpack.encode([version, name, self._properties])
+        self._reduced_header = msgspec.msgpack.encode([-version, name, self._properties])
         self._unicode_version = unidata_version
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
@@ -105,14 +106,15 @@ class TextStructure:
         self._entries: list[Entry | None] = []
         self._removed: list[int] = []
         self._live_rows = self._characters = 0
-        self._analyze_as(self._headers[_FILE_VERSION - 1 if reduces else -1])
+        self._choose_analyzers(reduces=reduces)
 
-    def _analyze_as(self, header: bytes) -> None:
-        """Use the analysis of the release that saves this header. There must be no entries yet."""
-        self._header, self.is_stale = header, header != self._headers[-1]
-        analyzer = self._analyzer.first_revision if self.is_stale else self._analyzer
-        self.is_reduced = analyzer.secondary != self._analyzer.secondary
-        self._analyzers = [analyzer, analyzer.secondary] if analyzer.secondary else [analyzer]
+    def _choose_analyzers(self, *, reduces: bool) -> None:
+        """There must be no entries yet."""
+        primary, secondary = self._analyzer, self._analyzer.secondary
+        self.is_stale = self.is_reduced = reduces and secondary is not None
+        if self.is_reduced:
+            primary, secondary = replace(primary, secondary=None), None
+        self._analyzers = [primary, secondary] if secondary else [primary]
         count = len(self._properties)
         self._groups = [range(at * count, (at + 1) * count) for at in range(len(self._analyzers))]
         """The fields of each analyzer."""
@@ -304,7 +306,7 @@ class TextStructure:
         counts = totals = self._shared(totals)
         similar = self._similar(query, is_visible, extra, spend)
         needed = True, len(self._groups) > 1, bool(query.fuzzy)
-        if not all(compress(totals, needed)):  # There are none, or only those of 0.5.0.
+        if not all(compress(totals, needed)):  # There are none, or only reduced ones.
             own = self._counts(query, similar, is_visible, extra, spend)
             counts = Counts(
                 totals.primary or own.primary,
@@ -365,7 +367,7 @@ class TextStructure:
         entries = self._entries.copy()
         (folder / _UNICODE_FILE).write_text(self._unicode_version)
         with (folder / _FILE).open("wb") as file:
-            file.write(self._header)
+            file.write(self._reduced_header if self.is_reduced else self._whole_header)
             for part in _frames(entries):
                 frame = msgspec.msgpack.encode(part)
                 file.writelines((len(frame).to_bytes(8, "big"), frame))
@@ -374,9 +376,10 @@ class TextStructure:
         decoder = msgspec.msgpack.Decoder(list[Entry | None])
         try:
             with (folder / _FILE).open("rb") as file:
-                if (header := file.read(len(self._headers[-1]))) not in self._headers:
+                header = file.read(len(self._whole_header))
+                if header not in (self._whole_header, self._reduced_header):
                     raise ValueError("The saved full-text index has another format or definition.")
-                self._analyze_as(header)
+                self._choose_analyzers(reduces=header == self._reduced_header)
                 self._unicode_version = _unicode_version_in(folder)
                 self.is_stale |= self._unicode_version != unidata_version
                 size = (folder / _FILE).stat().st_size

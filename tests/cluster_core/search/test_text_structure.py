@@ -145,12 +145,12 @@ def test_parts_of_an_index_score_like_the_whole_with_the_sum_of_their_counts(ana
         assert found == scores(whole, text, is_visible), text
 
 
-def test_the_counts_of_a_server_of_the_previous_release_still_fit():
+def test_the_counts_of_a_reduced_structure_fit_a_whole_one():
     structure, is_visible = new("french"), np.ones(2, bool)
     structure.add(0, [structure.entry_of({"a": text}) for text in ("Hôtel Linda", "gare")])
     query = structure.parse("hotel lindx~1")
     own = structure.counts(query, is_visible, [])
-    theirs = Counts([2, 0, 3, 0, 0, 0, 0, 0], [], [])  # as 0.5.0 counts the same rows
+    theirs = Counts([2, 0, 3, 0, 0, 0, 0, 0], [], [])  # as a reduced one counts the same rows
     assert own.primary == theirs.primary
     assert sum_of([own, theirs])[1:] == own[1:]
     hits = structure.search(query, None, is_visible, [], totals=theirs)
@@ -223,22 +223,31 @@ def test_saving_long_texts_takes_little_memory(tmp_path):
     assert loaded._entries == structure._entries
 
 
-@pytest.mark.parametrize(
-    ("version", "analyzer", "is_stale"),
-    [(1, "standard", True), (2, "standard", False), (2, "turkish", True), (2, "french", True)],
-)
-def test_a_copy_with_an_earlier_analysis_answers_but_is_stale(
-    tmp_path, version, analyzer, is_stale
-):
+def write_copy(folder, version, analyzer):
     frame = msgspec.msgpack.encode([[" paris ", ""], None, [" lyon ", " lyon "]])
     header = msgspec.msgpack.encode([version, analyzer, ["a", "b"]])
-    (tmp_path / "unicode").write_text(unicodedata.unidata_version)
-    (tmp_path / "entries").write_bytes(header + len(frame).to_bytes(8, "big") + frame)
+    (folder / "unicode").write_text(unicodedata.unidata_version)
+    (folder / "entries").write_bytes(header + len(frame).to_bytes(8, "big") + frame)
+
+
+@pytest.mark.parametrize(
+    ("version", "analyzer", "is_stale"),
+    [(2, "standard", False), (3, "turkish", False), (-3, "french", True)],
+)
+def test_a_copy_with_the_current_analysis_answers(tmp_path, version, analyzer, is_stale):
+    write_copy(tmp_path, version, analyzer)
     (structure := new(analyzer)).load(tmp_path, 3)
     structure.add(3, [structure.entry_of({"a": "Lyon"})])
     structure.maintain()
     assert structure.is_stale == is_stale
     assert sorted(scores(structure, "lyon", np.arange(4) != 1)) == [2, 3]
+
+
+@pytest.mark.parametrize(("version", "analyzer"), [(1, "standard"), (2, "turkish"), (2, "french")])
+def test_a_copy_with_an_earlier_analysis_is_refused(tmp_path, version, analyzer):
+    write_copy(tmp_path, version, analyzer)
+    with pytest.raises(ValueError, match="another format"):
+        new(analyzer).load(tmp_path, 3)
 
 
 @pytest.mark.parametrize("version", [None, "14.0.0"])

@@ -7,8 +7,8 @@ In a sharded database the content has only the partitions of this server's repli
 fixed: when the replicas move, a second task builds its replacement while it serves.
 
 Content is *renewed* in the same way if most of its row numbers are those of released rows, or if it
-has the analysis of an earlier release. Nothing waits for a renewal, so it takes over only once it
-has caught up, and can serve the snapshots of open transactions.
+is stale (``Structure.is_stale``). Nothing waits for a renewal, so it takes over only once it has
+caught up, and can serve the snapshots of open transactions.
 
 When memory is short, content with outdated partitions gives way, even during its build or load. So
 does content that is being renewed. An index that does not fit is built in its reduced form if it

@@ -201,12 +201,32 @@ async def with_a_saved_french_index(world):
     return node
 
 
-def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
+async def with_a_reduced_french_index(world):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(LocalIndex, "_reduces", True)
+        return await with_a_saved_french_index(world)
+
+
+def test_a_saved_index_of_an_earlier_analysis_is_rebuilt(monkeypatch):
     french = ANALYZERS["french"]
 
     async def scenario(world):
         node = await with_a_saved_french_index(world)
+        assert (await cypher(node, WORDS, **given(word="hotel"))).rows == [[0]]
+        assert any(node.search_folder.rglob("manifest"))
+        await node.stop()
         monkeypatch.setitem(ANALYZERS, "french", french)
+        await restart(world, node)
+        assert (await cypher(node, WORDS, **given(word="hotel"))).rows == [[1]]
+        assert builds(node) == 1
+
+    monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
+    play_searched(scenario, 0, nodes=1)
+
+
+def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
+    async def scenario(world):
+        node = await with_a_reduced_french_index(world)
         monkeypatch.setattr(local_index, "RETAINED_MS", 600_000)
         for rows in [[0]], [[1]]:
             await node.stop()
@@ -215,7 +235,6 @@ def test_a_stop_saves_a_renewal_that_waits_to_take_over(monkeypatch):
             await asyncio.sleep(local_index.REPLACE_AFTER_S + SAVED_S)
         assert builds(node) == 0
 
-    monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
     play_searched(scenario, 0, nodes=1)
 
 
@@ -239,15 +258,12 @@ def test_a_stop_does_not_wait_for_the_next_round_of_each_renewal(monkeypatch):
     play_searched(scenario, 0, nodes=1)
 
 
-def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch):
-    french = ANALYZERS["french"]
-
+def test_a_reduced_index_answers_until_it_is_renewed():
     async def found(node):
         return [(await cypher(node, WORDS, **given(word=it))).rows for it in ("hôtel", "hotel")]
 
     async def scenario(world):
-        node = await with_a_saved_french_index(world)
-        monkeypatch.setitem(ANALYZERS, "french", french)
+        node = await with_a_reduced_french_index(world)
         with held(LocalIndex, "_built") as calls:
             for count in (1, 2):  # a restart in between does not end the renewal
                 await node.crash()
@@ -262,7 +278,6 @@ def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch
         await restart(world, node)
         assert (await found(node), builds(node)) == ([[[1]], [[1]]], 0)
 
-    monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
     play_searched(scenario, 0, nodes=1)
 
 
@@ -302,13 +317,13 @@ def test_an_index_without_room_for_its_second_stemmer_answers_without_it(monkeyp
         await node.crash()
         await restart(node.world, node)
         await asyncio.sleep(local_index.REPLACE_AFTER_S + 2 * SAVED_S)
-        assert (await found(node), builds(node)) == ([[[310]], [[0]]], 0)
+        assert (await found(node), builds(node)) == ([[[310]], [[0]]], int(is_upgraded))
         await cypher(node, "DROP INDEX big")
         await asyncio.sleep(local_index.REPLACE_AFTER_S + local_index.RETAINED_MS / 1000 + SAVED_S)
         assert await found(node) == [[[310]], [[310]]]
 
     if is_upgraded:
-        monkeypatch.setitem(ANALYZERS, "french", french.first_revision)
+        monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
     play_within_budget(scenario)
 
 
