@@ -21,7 +21,7 @@ __all__ = ["recover_what_was_staged", "retry_what_was_staged_in_vain", "stage_on
 
 
 def stage_once(node: SimNode, *, loses_a_prepare: bool = False) -> None:
-    """Make ``node`` stage its next transaction as an older server would, and then forget it.
+    """Make ``node`` stage its next transaction as an old store has it, and then forget it.
 
     The client is told of the commit, or of an unknown outcome if a prepare is lost.
     """
