@@ -7,8 +7,6 @@ else may change.
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster_core.compat.importer import install
-
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
     from cluster_core.common.config import (
@@ -180,6 +178,3 @@ def __getattr__(name: str) -> Any:
                 value = globals()[name] = getattr(module, defined_as)
                 return value
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-install(__name__)

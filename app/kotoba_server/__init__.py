@@ -7,8 +7,6 @@ A program that embeds a server needs two names: :class:`HttpTransport` to reach 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster_core.compat.importer import install
-
 if TYPE_CHECKING:
     from kotoba_server.gateway.main import create_app
     from kotoba_server.peers.transport import HttpTransport
@@ -26,6 +24,3 @@ def __getattr__(name: str) -> Any:
     if name in _HOMES:
         return getattr(import_module(_HOMES[name]), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-install(__name__)

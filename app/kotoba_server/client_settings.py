@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from cluster_core.compat.aliases import SETTINGS
-
 __all__ = [
     "PREFIX",
     "TOKEN_BYTES_MAX",
@@ -50,10 +48,8 @@ class SettingError(ValueError):
 
 
 def variable_of(name: str) -> str:
-    """Return the environment variable of a setting: an old one, if only that is set."""
-    current = PREFIX + name.upper()
-    old = (PREFIX + old.upper() for old, new in SETTINGS.items() if new == name)
-    return next(filter(os.environ.get, (current, *old)), current)
+    """Return the environment variable of a setting."""
+    return PREFIX + name.upper()
 
 
 def option_of(name: str) -> str:

@@ -74,9 +74,9 @@ def start(tmp_path):
     installed.mkdir(parents=True)
     (installed / "METADATA").write_text("Name: kotoba-db-cluster\nVersion: 0\n")
     (installed / "entry_points.txt").write_text(f"[pytest11]\n{name} = {module}\n")
-    files = ("_kotoba_app_alias.py", "kotoba_client/__init__.py", f"{module}/__init__.py")
+    files = ("kotoba_client/__init__.py", f"{module}/__init__.py")
     (installed / "RECORD").write_text("".join(f"{file},,\n" for file in files))
-    for file in ("_kotoba_app_alias.py", "kotoba_client", module):
+    for file in ("kotoba_client", module):
         folder = ROOT / ("clients/python" if file == "kotoba_client" else "app")
         (installed.parent / file).symlink_to(folder / file)
     inherited = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}

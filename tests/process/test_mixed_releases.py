@@ -37,7 +37,11 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 PATIENCE_S = 120.0
-OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
+OPTIONS = {
+    "partition_count": 8,
+    "consistency_check_interval_ms": 1_000,
+    "consistency_check_share": 0.2,
+}
 """Replicas compare their checksums every second, also across releases."""
 UNRETRIED_ROUNDS = 10
 

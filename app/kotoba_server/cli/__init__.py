@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple
 
 import typer
 
-from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
 from kotoba_server.cli.output_encoding import escape_unencodable_output, use_utf8_in_pipes
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -25,10 +24,6 @@ __all__ = ["Used", "client", "run", "server", "used"]
 
 _FROM_WITHIN: Final = re.compile("Value error, |, unable to parse string as an? [a-z]+")
 """Fragments of underlying errors that are removed from Typer's messages."""
-
-_RENAMED: Final = CLI_WORDS | {
-    old.replace("_", "-"): new.replace("_", "-") for old, new in SETTINGS.items()
-}
 
 _UsageError: Final[Any] = getattr(typer, "TyperException", None) or typer.BadParameter.__mro__[2]
 """Before 0.27.2, Typer does not export the base of its errors, which is ``ClickException``."""
@@ -59,14 +54,12 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     escape_unencodable_output()
     prepare()
     try:
-        code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)
+        code = app(arguments, prog_name=name, standalone_mode=False)
     except _UsageError as error:
         told = _FROM_WITHIN.sub("", error.format_message()).rstrip(".")
-        return _complain(
-            name, _with_example(told, used(app, name, map(_current, arguments))), error.exit_code
-        )
+        return _complain(name, _with_example(told, used(app, name, arguments)), error.exit_code)
     except Misused as error:
-        told = _with_example(str(error), used(app, name, map(_current, arguments)))
+        told = _with_example(str(error), used(app, name, arguments))
         return _complain(name, told, error.exit_code)
     except CommandFailed as error:
         return _complain(name, str(error), error.exit_code)
@@ -79,11 +72,6 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     return code if isinstance(code, int) else 0
-
-
-def _current(word: str) -> str:
-    """Return the current name of a flag or subcommand."""
-    return _RENAMED.get(word, word)
 
 
 def _with_example(told: str, command: Used) -> str:

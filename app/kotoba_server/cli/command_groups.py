@@ -39,12 +39,6 @@ class GroupedCommands(TyperGroup):
         ctx.meta["arguments"] = tuple(args)
         return super().parse_args(ctx, hoisted(args, own))
 
-    def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
-        """Keep the name as it was typed, so that the usage line of an old name shows that name."""
-        typed = args[0]
-        name, command, rest = super().resolve_command(ctx, args)
-        return name and typed, command, rest
-
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List commands by subject. A command that no section names is listed last."""
         listed = {name for names in _SECTIONS.values() for name in names}

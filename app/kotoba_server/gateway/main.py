@@ -5,8 +5,7 @@
     request ──► origin checks ──► access control ──┬──► fast path    the six data routes
                                                    └──► FastAPI      all routes, and OpenAPI
 
-Requests from other servers (``/internal/``) are passed to the peer transport, which authenticates
-them itself.
+Requests from other servers (``/internal/``) never arrive here: the peer transport serves them.
 """
 
 # Public signatures name types that are imported lazily. `inspect.signature` would evaluate them.
@@ -17,7 +16,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from time import perf_counter
 from typing import TYPE_CHECKING, Final
 
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from cluster_core.common.reports.tracing import is_traced
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
@@ -77,7 +76,6 @@ def create_app(
     certificate_expires_at: Callable[[], float | None] = lambda: None,
     root_path: str = "",
     trusted_proxies: Collection[str] = (),
-    internal: ASGIApp | None = None,
     sign_on: SingleSignOn | None = None,
     query_log: QueryLog | None = None,
     allowed_origins: Collection[str] = (),
@@ -95,7 +93,6 @@ def create_app(
     - ``root_path``: the path prefix under which a reverse proxy serves this server, like
       ``/graph``.
     - ``trusted_proxies``: addresses and networks whose X-Forwarded-For and -Proto are trusted.
-    - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     - ``sign_on``: verifies tokens, and implies ``wants_keys``. The caller runs it.
     - ``query_log``: records every statement and data request, also those of Bolt.
     - ``allowed_origins``: the origins of web applications that may call Neo4j's HTTP APIs.
@@ -127,7 +124,7 @@ def create_app(
     proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
     origins = OriginChecks(hosts, database.addresses)
     fast_path = FastPath(handlers, StatusHandlers(database, cautions), access, metrics)
-    return Gateway(api, access, fast_path, metrics, origins, internal, proxy, allowed_origins)
+    return Gateway(api, access, fast_path, metrics, origins, proxy, allowed_origins)
 
 
 def create_api() -> FastAPI:
@@ -150,7 +147,6 @@ class Gateway:
         hot_path: FastPath,
         metrics: Metrics,
         origins: OriginChecks,
-        internal: ASGIApp | None = None,
         proxy: ReverseProxy | None = None,
         allowed_origins: Collection[str] = (),
     ) -> None:
@@ -167,7 +163,6 @@ class Gateway:
         self.metrics = metrics
         self.origins = origins
         self._proxy = proxy
-        self._internal = internal
         self._applications = ApplicationCors(self._admit, allowed_origins)
         self._pages = MemberCors(self._admit, origins)
         nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted, proxy)
@@ -198,14 +193,6 @@ class Gateway:
         return self._in_flight > 0 or self._handlers.transactions.any_open()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        # Before the root path is removed: a proxy that blocks /internal/ would miss it there.
-        if (
-            self._internal is not None
-            and scope["type"] == "http"
-            and scope["path"].startswith("/internal/")
-        ):
-            await self._internal(scope, receive, send)
-            return
         if self._proxy is not None and scope["type"] != "lifespan":
             scope = self._proxy.rewritten(scope)
         if scope["type"] != "http":

@@ -38,7 +38,6 @@ from cluster_core.common.reports.status import (
     HealthStatus,
     TaskStatus,
 )
-from cluster_core.compat.aliases import METRICS
 
 __all__ = ["DatabaseState", "Metrics"]
 
@@ -83,7 +82,6 @@ class Metrics:
             )
         if database.measures is not None:
             families += _work_metrics(database.measures)
-        families += _under_old_names(families)
         registry = CollectorRegistry(auto_describe=False)
         registry.register(_Families(families))
         return generate_latest(registry) + generate_latest(self._process)
@@ -120,18 +118,6 @@ class _Families:
 
     def collect(self) -> Iterator[Metric]:
         return iter(self._families)
-
-
-def _under_old_names(families: Iterable[Metric]) -> list[Metric]:
-    """Return a copy of each renamed family under its old name."""
-    by_name = {family.name: family for family in families}
-    copies = []
-    for old, new in METRICS.items():
-        if (family := by_name.get(new)) is not None:
-            copy = Metric(old, f"Old name of {new}.", family.type)
-            copy.samples = [one._replace(name=old + one.name[len(new) :]) for one in family.samples]
-            copies.append(copy)
-    return copies
 
 
 def _server_metrics(database: DatabaseState) -> Iterator[Metric]:

@@ -1,6 +1,5 @@
 """The server's settings model: process settings, cross-field validation and derived values."""
 
-import os
 from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
@@ -15,8 +14,7 @@ from cluster_core.common.config import (
     ClusterConfig,
     Subject,
 )
-from cluster_core.compat.aliases import SETTINGS
-from kotoba_server.client_settings import PREFIX, key_in, variable_of
+from kotoba_server.client_settings import PREFIX, key_in
 from kotoba_server.settings.core import (
     CORE_SETTINGS,
     DEFAULTS,
@@ -275,13 +273,6 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_import_dir = field_validator("import_dir", "export_dir", mode="before")(check_import_dir)
     _check_import_hosts = field_validator("import_hosts")(check_import_hosts)
     _check_mirrors = field_validator("import_mirrors")(check_urls)
-
-    @model_validator(mode="before")
-    @classmethod
-    def _read_old_variables(cls, values: dict[str, Any]) -> dict[str, Any]:
-        renamed = cls.model_fields.keys() & SETTINGS.values()
-        found = {name: text for name in renamed if (text := os.environ.get(variable_of(name)))}
-        return found | values
 
     @model_validator(mode="before")
     @classmethod

@@ -1,11 +1,9 @@
 """Generator of the settings reference, ``docs/configuration.md``."""
 
 from dataclasses import fields
-from itertools import chain
 from typing import Any
 
 from cluster_core.common.config import Subject
-from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, VARIABLES_ONLY, ClientSettings, option_of
 from kotoba_server.settings.core import description_of, subject_of
 from kotoba_server.settings.model import NodeSettings
@@ -37,12 +35,7 @@ def configuration_markdown() -> str:
         "[the client](#the-client-kotoba) are at the end. Those for [tuning](#tuning) pace",
         "internal work, and rarely need a change.",
     ]
-    tables = described_settings()
-    defaults = {name: default for name, default, _ in chain(*tables.values())}
-    tables["Old names"] = [
-        (old, defaults[new], f"Old name of `{option_of(new)}`.") for old, new in SETTINGS.items()
-    ]
-    for title, settings in tables.items():
+    for title, settings in described_settings().items():
         lines += ["", f"## {title}", ""]
         lines += ["| Option | Variable | Default | Description |", "| --- | --- | --- | --- |"]
         lines += [_row(*setting) for setting in settings]

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from cluster_core.common.config import MEMORY_BYTES_MIN, LimitConfig
-from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.daemon.multi_process import nodes_of
 from kotoba_server.settings import (
@@ -152,20 +151,13 @@ def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) ->
     assert attrgetter(setting.path)(config) == value
 
 
-@pytest.mark.parametrize(("old", "new"), SETTINGS.items())
-def test_an_old_variable_is_documented_with_the_default_of_its_successor(old, new) -> None:
-    rows = re.findall(r"(?m)^\|[^|]*\| `KOTOBA_(\w+)` \|([^|]*)\|", configuration_markdown())
-    defaults = dict(rows)
-    assert defaults[old.upper()] == defaults[new.upper()]
-
-
-def test_old_variables_of_a_standby_set_their_successors(monkeypatch, tmp_path) -> None:
+def test_a_standby_reads_its_primary_from_variables(monkeypatch, tmp_path) -> None:
     (tmp_path / "key").write_text(KEY)
-    monkeypatch.setenv("KOTOBA_FOLLOW_SOURCES", "http://a:1,http://b:1/")
-    monkeypatch.setenv("KOTOBA_FOLLOW_KEY_FILE", str(tmp_path / "key"))
+    monkeypatch.setenv("KOTOBA_PRIMARY_ADDRESSES", "http://a:1,http://b:1/")
+    monkeypatch.setenv("KOTOBA_PRIMARY_KEY_FILE", str(tmp_path / "key"))
     settings = load_settings(NodeSettings, {})
-    assert settings.primary_addresses == settings.follow_sources == ("http://a:1", "http://b:1")
-    assert settings.primary_key == settings.follow_key == KEY
+    assert settings.primary_addresses == ("http://a:1", "http://b:1")
+    assert settings.primary_key == KEY
 
 
 def test_a_secret_is_not_printed() -> None:

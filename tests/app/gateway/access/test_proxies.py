@@ -5,7 +5,6 @@ import re
 import httpx
 import pytest
 from pydantic import ValidationError
-from starlette.responses import Response
 
 from kotoba_server.gateway.access import ROUTES
 from kotoba_server.gateway.access.proxies import ReverseProxy
@@ -91,10 +90,3 @@ def test_ambiguous_or_malformed_proxy_settings_are_refused():
             NodeSettings(root_path=path)
     with pytest.raises(ValidationError, match="trusted_proxies"):
         NodeSettings(trusted_proxies="10.0.0.1, proxy.example")
-
-
-async def test_peer_routes_are_not_served_below_the_root_path(database):
-    gateway = create_app(database, root_path="/graph", internal=Response(status_code=204))
-    async with client_of(gateway) as client:
-        assert (await client.get("/internal/v1/hello")).status_code == 204
-        assert (await client.get("/graph/internal/v1/hello")).status_code == 404
