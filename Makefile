@@ -56,7 +56,7 @@ BASE ?= HEAD
 REGRESSION_SEEDS ?= --regressions
 PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-kubernetes test-newest-python test-unpinned test-lowest test-beside explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-kubernetes test-unpinned test-lowest test-beside explore audit lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle regressions soak figures bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "Run"
@@ -157,8 +157,6 @@ test-fast: $(READY)
 test-slow: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(PYTEST) $(PARALLEL) -m "slow and not full"
 
-test-operations: test-slow # its earlier name
-
 # Tests in real time wait for timers and servers. Those in virtual time take the CPU that they leave.
 # With --keep-going, every stage runs whatever the others report.
 test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
@@ -201,8 +199,6 @@ test-containers: $(READY)
 
 test-kubernetes: $(READY)
 	$(PYTEST) -n 0 tests/installed/test_pods.py
-
-test-newest-python: test # from when several versions were supported
 
 # What `pip install .` gets today.
 test-unpinned: $(CLIENTS_READY) $(DASHBOARD)
