@@ -54,11 +54,6 @@ def _to_integer(value: str | float) -> int | None:
     if not _DECIMAL.fullmatch(text):
         return None
     if not INT_MIN - 1 < (number := Decimal(text)) <= INT_MAX:
-        # Neo4j refuses both of these, but earlier releases did not.
-        if not text.isascii():
-            return None
-        if float(text) == INT_MIN and not text[1:].isdigit():
-            return INT_MIN
         raise type_error(f"integer overflow: {text[:80]} needs over 64 bits", "NumberOutOfRange")
     return int(number)
 

@@ -128,9 +128,6 @@ def test_arithmetic_follows_cypher_not_python_semantics() -> None:
         ("toString", [-0.0001], "-1.0E-4"),
         ("toInteger", [" 12.9 "], "12"),
         ("toInteger", ["1_000"], "None"),
-        ("toInteger", ["\u0663" * 23], "None"),
-        ("toInteger", ["1e\u0663\u0663"], "None"),
-        ("toInteger", ["-9223372036854775809.0"], "-9223372036854775808"),
         ("toFloatList", [["1e3", [], None]], "[1000.0, None, None]"),
         ("round", [-2.5], "-2.0"),
         ("round", [1.005, 2], "1.01"),
@@ -152,6 +149,12 @@ def test_arithmetic_follows_cypher_not_python_semantics() -> None:
 )
 def test_functions_return_the_expected_values(name: str, arguments: list[Datum], text: str) -> None:
     assert str(call(name, *arguments)) == text
+
+
+@pytest.mark.parametrize("text", ["\u0663" * 23, "1e\u0663\u0663", "-9223372036854775809.0"])
+def test_to_integer_refuses_a_text_beyond_64_bits(text: str) -> None:
+    with pytest.raises(CypherError, match="integer overflow"):
+        call("toInteger", text)
 
 
 def test_a_day_is_not_24_hours_across_a_dst_change() -> None:
