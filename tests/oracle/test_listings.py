@@ -13,8 +13,6 @@ SUBJECTS = (
     *("USERS", "USERS WITH AUTH", "CURRENT USER"),
 )
 FURTHER_COLUMNS = {
-    "SHOW FUNCTIONS": ["aggregating"],
-    "SHOW PROCEDURES": ["signature"],
     "SHOW TRANSACTIONS YIELD *": ["server", "progress", "isolation", "authenticatedUser"],
 }
 """Kotoba's own, which follow those of Neo4j."""

@@ -203,7 +203,7 @@ SHOWN: Final = {
         _procedures,
         optional=1,
         privilege=None,
-        brief=[*_PROCEDURE][:5],  # Neo4j's columns, and the signature that earlier releases gave
+        brief=[*_PROCEDURE][:4],
     ),
     "functions": Procedure(
         "SHOW FUNCTIONS",
@@ -212,7 +212,7 @@ SHOWN: Final = {
         _functions,
         optional=1,
         privilege=None,
-        brief=["name", "category", "description", "aggregating"],  # the last as in earlier releases
+        brief=[*_FUNCTION][:3],
     ),
     "settings": Procedure(
         "SHOW SETTINGS",

@@ -209,13 +209,14 @@ async def test_a_subgraph_has_all_relationships_among_its_nodes(town):
     assert await rows_of(town, statement) == [[3, [0, 0, 3, 9]]]
 
 
+async def test_listings_have_the_default_columns_of_neo4j(town):
+    functions = await town.execute_cypher("SHOW FUNCTIONS")
+    assert functions.columns == ["name", "category", "description"]
+    procedures = await town.execute_cypher("SHOW PROCEDURES")
+    assert procedures.columns == ["name", "description", "mode", "worksOnSystem"]
+
+
 async def test_functions_are_listed_by_origin_and_all_are_described(town):
-    assert (await town.execute_cypher("SHOW FUNCTIONS")).columns == [
-        "name",
-        "category",
-        "description",
-        "aggregating",
-    ]
     assert await rows_of(town, "SHOW ALL FUNCTIONS EXECUTABLE WHERE description = ''") == []
     for origin, is_library in (("BUILT IN", False), ("USER DEFINED", True)):
         statement = f"SHOW {origin} FUNCTIONS YIELD name RETURN DISTINCT name =~ '(apoc|gds)[.].*'"
