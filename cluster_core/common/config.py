@@ -12,7 +12,6 @@ from cluster_core.common.types import VIRTUAL_NODES_MAX
 from cluster_core.errors import InvalidRequest
 
 __all__ = [
-    "CYPHER_LIMITS",
     "INDEXES_CEILING",
     "MEMORY_BYTES_MIN",
     "BackupConfig",
@@ -222,33 +221,18 @@ class StorageConfig:
     The default is about 1 % of a core."""
 
 
-CYPHER_LIMITS: Final = {
-    "cypher_timeout_ms": ("timeout_ms", 60_000),
-    "cypher_timeout_ms_max": ("timeout_ms_max", 3_600_000),
-    "statement_bytes_max": ("body_bytes_max", 256 << 20),
-    "cypher_body_bytes_max": ("body_bytes_max", 128 << 20),
-}
-"""Limits that replace a general limit for Cypher, each with that limit and its own default. A
-configuration that sets only the general limit applies it to Cypher too."""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitConfig:
-    """Limits on requests. Each has its own error message.
-
-    For a limit in :data:`CYPHER_LIMITS`, 0 stands for the default that is given there.
-    """
+    """Limits on requests. Each has its own error message."""
 
     timeout_ms: int = _setting(5_000, Subject.TIMEOUTS, le=60_000)
     """Timeout of a request that does not set its own (?timeout_ms=), other than Cypher."""
     timeout_ms_max: int = _setting(60_000, Subject.TIMEOUTS, le=_DAY_MS)
     """Longest timeout that such a request may set."""
-    cypher_timeout_ms: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
-    """Timeout of a Cypher statement or transaction that does not set its own. If only --timeout-ms
-    is given, it applies to statements too."""
-    cypher_timeout_ms_max: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
-    """Longest timeout of a Cypher statement or transaction. If only --timeout-ms-max is given, it
-    applies to Cypher too."""
+    cypher_timeout_ms: int = _setting(60_000, Subject.TIMEOUTS, le=_DAY_MS)
+    """Timeout of a Cypher statement or transaction that does not set its own."""
+    cypher_timeout_ms_max: int = _setting(3_600_000, Subject.TIMEOUTS, le=_DAY_MS)
+    """Longest timeout of a Cypher statement or transaction."""
     lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.ISOLATION)
     """The policy for a write that meets a lock. With yield, it preempts a holder that has been
     idle for 5 s, and any holder after half of its own timeout. With hold, it waits until its
@@ -261,11 +245,10 @@ class LimitConfig:
     read fails no transaction."""
     body_bytes_max: int = _setting(16 << 20, Subject.REQUESTS, ge=1_024)
     """Maximum size of a request body, other than Cypher."""
-    cypher_body_bytes_max: int = _setting(0, Subject.REQUESTS, ge=1_024)
-    """Maximum size of a Cypher request or Bolt message. If only --body-bytes-max is given, it
-    applies to these too.
+    cypher_body_bytes_max: int = _setting(128 << 20, Subject.REQUESTS, ge=1_024)
+    """Maximum size of a Cypher request or Bolt message.
 
-    The default in :data:`CYPHER_LIMITS` holds 4,000 embeddings of 1,536 floats."""
+    The default holds 4,000 embeddings of 1,536 floats."""
     cypher_characters_max: int = _setting(1 << 20, Subject.REQUESTS, le=16 << 20)
     """Maximum length of a statement's text."""
     cypher_tokens_max: int = _setting(50_000, Subject.REQUESTS, le=1_000_000)
@@ -313,9 +296,8 @@ class LimitConfig:
     """Maximum further relationships that a Cypher transaction removes with DETACH DELETE.
 
     Relationships that are deleted in chunks do not count."""
-    statement_bytes_max: int = _setting(0, Subject.TRANSACTIONS, ge=1_024)
-    """Maximum bytes that a Cypher transaction writes. If only --body-bytes-max is given, it applies
-    here too."""
+    statement_bytes_max: int = _setting(256 << 20, Subject.TRANSACTIONS, ge=1_024)
+    """Maximum bytes that a Cypher transaction writes."""
     validated_changes_max: int = _setting(10_000, Subject.TUNING, le=100_000)
     """Maximum changes of one partition that are checked in one step against the searches of a
     Cypher transaction that writes. With more, it commits in several steps."""
@@ -439,11 +421,6 @@ class LimitConfig:
     """A Cypher statement that runs this long is logged, without its parameters. 0 logs none."""
 
     def __post_init__(self) -> None:
-        for name, (general, default) in CYPHER_LIMITS.items():
-            if not getattr(self, name):
-                given = getattr(self, general)
-                is_set = given != self.__dataclass_fields__[general].default
-                object.__setattr__(self, name, given if is_set else default)
         longest = min(self.cypher_timeout_ms, self.cypher_timeout_ms_max)
         object.__setattr__(self, "cypher_timeout_ms", longest)
 

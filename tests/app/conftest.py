@@ -11,6 +11,7 @@ from tests.app.fake_database import FakeDatabase
 
 SMALL = LimitConfig(
     body_bytes_max=4_096,
+    cypher_body_bytes_max=4_096,
     entity_bytes_max=1_000,
     entity_items_max=1_000,
     batch_operations_max=5,

@@ -8,12 +8,7 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from cluster_core.common.config import (
-    CYPHER_LIMITS,
-    MEMORY_BYTES_MIN,
-    ClusterConfig,
-    Subject,
-)
+from cluster_core.common.config import MEMORY_BYTES_MIN, ClusterConfig, Subject
 from kotoba_server.client_settings import PREFIX, key_in
 from kotoba_server.settings.core import (
     CORE_SETTINGS,
@@ -444,9 +439,6 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     def cluster_config(self) -> ClusterConfig:
         """Build the configuration of the database core."""
         values = {setting.path: self.value_of(setting.name) for setting in CORE_SETTINGS}
-        for name, (general, _) in CYPHER_LIMITS.items():
-            if general in self.model_fields_set and name not in self.model_fields_set:
-                values[f"limits.{name}"] = getattr(self, general)
         is_set = "cypher_memory_bytes_max" in self.model_fields_set
         values["algorithms_use_free_memory"] = not is_set
         values["memory_bytes_max"] = self.memory_bytes

@@ -105,16 +105,21 @@ def test_every_limit_is_a_setting() -> None:
     ("given", "expected"),
     [
         ({}, (60_000, 60_000, 3_600_000)),
-        ({"timeout_ms": 700}, (700, 60_000, 3_600_000)),
-        ({"timeout_ms_max": 9_000}, (9_000, 9_000, 9_000)),
-        ({"timeout_ms": 700, "cypher_timeout_ms": 60_000}, (60_000, 60_000, 3_600_000)),
+        ({"timeout_ms": 700, "timeout_ms_max": 9_000}, (60_000, 60_000, 3_600_000)),
+        ({"cypher_timeout_ms": 700}, (700, 60_000, 3_600_000)),
+        ({"cypher_timeout_ms_max": 9_000}, (9_000, 9_000, 9_000)),
         ({"cypher_timeout_ms": 7_000_000, "cypher_timeout_ms_max": 7_000_000}, (7_000_000,) * 3),
     ],
 )
-def test_a_general_timeout_applies_to_cypher_unless_it_has_its_own(given, expected) -> None:
+def test_cypher_has_timeouts_of_its_own(given, expected) -> None:
     timeouts = attrgetter("cypher_timeout_ms", "open_transaction_ms", "cypher_timeout_ms_max")
     assert timeouts(load_settings(NodeSettings, given).cluster_config().limits) == expected
     assert timeouts(LimitConfig(**given)) == expected
+
+
+def test_the_general_body_limit_does_not_apply_to_cypher() -> None:
+    limits = load_settings(NodeSettings, {"body_bytes_max": 4_096}).cluster_config().limits
+    assert (limits.cypher_body_bytes_max, limits.statement_bytes_max) == (128 << 20, 256 << 20)
 
 
 def test_every_setting_is_read_somewhere() -> None:

@@ -124,7 +124,7 @@ def test_requests_do_not_overlap_and_a_key_has_a_limit():
     ],
 )
 async def test_a_timeout_names_the_setting_that_applies(requested_ms, longest_ms, setting, advice):
-    limits = LimitConfig(timeout_ms=10, timeout_ms_max=10, cypher_timeout_ms_max=longest_ms)
+    limits = LimitConfig(timeout_ms_max=10, cypher_timeout_ms=10, cypher_timeout_ms_max=longest_ms)
     async with single_node(ClusterConfig(partition_count=1, limits=limits)) as cluster:
         transaction = cluster.begin_cypher(timeout_ms=requested_ms)
         while transaction.is_open:
