@@ -73,7 +73,6 @@ if TYPE_CHECKING:
     )
     from cluster_core.scan.results import QueryResult, SearchHit, SearchResult
     from cluster_core.server.diagnostics import Certificate, Issue, Surroundings
-    from cluster_core.server.diagnostics import Surroundings as HostFacts
     from cluster_core.topology.placement.distribution import DistributionStats
 
 __all__ = [
@@ -103,7 +102,6 @@ __all__ = [
     "Get",
     "HealthStatus",
     "History",
-    "HostFacts",
     "ImportConfig",
     "Issue",
     "KeyConfig",
@@ -142,7 +140,6 @@ __all__ = [
 
 _SYNONYMS: Final = {
     "DeleteResult": "Cleared",
-    "HostFacts": "Surroundings",
     "KeyedOperation": "FindingOperation",
 }
 """Standard names for classes that keep their older ``__name__``. Both names are the same class."""

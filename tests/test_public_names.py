@@ -13,7 +13,6 @@ from tests.documents import ROOT
 
 SYNONYMS = {
     "DeleteResult": "Cleared",
-    "HostFacts": "Surroundings",
     "KeyedOperation": "FindingOperation",
 }
 
@@ -33,10 +32,6 @@ def test_public_names_are_exported(package: ModuleType) -> None:
 def test_a_standard_name_is_exported_beside_the_old_one(standard: str, old: str) -> None:
     assert {standard, old} <= set(cluster_core.__all__)
     assert getattr(cluster_core, standard) is getattr(cluster_core, old)
-
-
-def test_add_server_is_an_alias_of_add_node() -> None:
-    assert cluster_core.KotobaCluster.add_server is cluster_core.KotobaCluster.add_node
 
 
 def test_the_command_line_does_not_import_the_whole_server() -> None:

@@ -140,8 +140,6 @@ class MembershipConfig:
     may_be_sought: bool = True
     """An empty store may be that of a wiped member, so it gives a cluster time to find it before it
     creates its own. False for a server that can have no past."""
-    heartbeat_interval_ms: int = 250
-    """Has no effect in any release: heartbeats follow ``RaftConfig.tick_ms``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

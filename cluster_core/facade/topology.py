@@ -115,9 +115,6 @@ class TopologyApi(PartitionApi):
         await self.change_member(node_id, virtual_nodes=virtual_nodes, timeout_ms=timeout_ms)
         return distribution_of(self.node, self._reported_groups())
 
-    add_server = add_node
-    """The standard name of :meth:`add_node`: it concerns a server, not a node of the graph."""
-
     async def remove_member(
         self, node_id: NodeName, *, force: bool = False, timeout_ms: int | None = None
     ) -> ListedMember:

@@ -127,7 +127,7 @@ class Certificate(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Surroundings(msgspec.Struct, array_like=True):
-    """Host facts: what only the embedding program knows about a server. Also named HostFacts."""
+    """Host facts: what only the embedding program knows about a server."""
 
     lacks: list[str] = []
     """Short descriptions of the protections missing from a server that other machines can reach."""
