@@ -6,14 +6,16 @@ They are read without pydantic: importing it and building the models of
 
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
+from difflib import get_close_matches
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 __all__ = [
+    "CLIENT_VARIABLES",
     "PREFIX",
     "TOKEN_BYTES_MAX",
     "VARIABLES_ONLY",
@@ -22,6 +24,7 @@ __all__ = [
     "check_key",
     "is_token",
     "key_in",
+    "nearest_variable",
     "option_of",
     "password_in",
     "variable_of",
@@ -39,6 +42,8 @@ KEY_CHARACTERS_MAX: Final = 256
 TOKEN_BYTES_MAX: Final = 16 << 10
 """Limit on a single sign-on token. One with 200 groups has about 11 KiB."""
 
+_SIMILARITY_MIN: Final = 0.65
+"""Low enough for two swapped letters in a name of three."""
 _TOKEN: Final = re.compile(r"e[wy][\w-]{16,}\.[\w-]+\.[\w-]*", re.ASCII)
 _HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
 
@@ -50,6 +55,13 @@ class SettingError(ValueError):
 def variable_of(name: str) -> str:
     """Return the environment variable of a setting."""
     return PREFIX + name.upper()
+
+
+def nearest_variable(name: str, variables: Iterable[str]) -> str | None:
+    """Return the variable that ``name`` most resembles, if any is near. The prefix is ignored."""
+    candidates = [variable.removeprefix(PREFIX) for variable in variables]
+    found = get_close_matches(name.upper().removeprefix(PREFIX), candidates, 1, _SIMILARITY_MIN)
+    return PREFIX + found[0] if found else None
 
 
 def option_of(name: str) -> str:
@@ -244,3 +256,9 @@ class ClientSettings:
         """The URLs, each with a scheme."""
         scheme = "http" if self.tls_ca is None else "https"
         return [url if "://" in url else f"{scheme}://{url}" for url in self.url.split(",")]
+
+
+CLIENT_VARIABLES: Final = frozenset(
+    variable_of(name) for name in (*(one.name for one in fields(ClientSettings)), "from_password")
+)
+"""All that ``kotoba`` reads: its settings, and the password for ``kotoba import --from``."""

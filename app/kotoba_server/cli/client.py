@@ -1,5 +1,7 @@
 """Options and help of ``kotoba``, the client, and the registration of its subcommands."""
 
+import os
+import sys
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -22,6 +24,7 @@ from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
 from kotoba_server.cli.statements import statements_app
 from kotoba_server.cli.transactions import transactions_app
+from kotoba_server.client_settings import CLIENT_VARIABLES, PREFIX, nearest_variable
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.connect import connect, connect_folder
 from kotoba_server.connection.database import use_database, use_options
@@ -119,6 +122,7 @@ def _client(
             "asked for it, set KOTOBA_PASSWORD, or use --password-file FILE",
             exit_code=2,
         )
+    _warn_of_mistyped_variables()
     command = context.invoked_subcommand
     if database and command in ("standby", "rebalance"):
         raise Misused(f"{command} concerns every database; leave out --database")
@@ -135,6 +139,20 @@ def _client(
     if database and command == "import":
         names = [argument.partition("=")[0] for argument in context.meta["arguments"]]
         use_database(database[0].lower(), is_optional="--database" in names[names.index(command) :])
+
+
+def _warn_of_mistyped_variables() -> None:
+    """Check only names that resemble the client's own, since the server's are slow to import."""
+    suspects = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith(PREFIX) and nearest_variable(name, CLIENT_VARIABLES) not in (None, name)
+    }
+    if suspects:
+        from kotoba_server.settings import unknown_variable_warnings
+
+        for warning in unknown_variable_warnings(suspects):
+            print(f"kotoba: {warning}", file=sys.stderr)
 
 
 _JSON_ARGUMENT: Final = "JSON, or @file, or - for stdin."

@@ -2,6 +2,8 @@
 
 import asyncio
 import gc
+import logging
+import os
 import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -15,7 +17,12 @@ from kotoba_server.daemon.process import run_process, say, stop_on_signals
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.logs import configure_logs
 from kotoba_server.private_files import write_privately
-from kotoba_server.settings import NodeSettings, SettingError, load_settings
+from kotoba_server.settings import (
+    NodeSettings,
+    SettingError,
+    load_settings,
+    unknown_variable_warnings,
+)
 from kotoba_server.tls import NodeTls
 
 if TYPE_CHECKING:
@@ -24,6 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["serve"]
 
+log = logging.getLogger("kotoba.server")
 
 _FIRST_REMINDER_S: Final = 3.0
 _REMINDER_S: Final = 15.0
@@ -39,8 +47,10 @@ def serve(given: dict[str, Any], *, is_standalone: bool = False) -> None:
     except SettingError as error:
         raise CommandFailed(str(error), exit_code=2) from None
     write_privately()
+    configure_logs(settings.log_level, settings.log_format)
+    for warning in unknown_variable_warnings(os.environ):
+        log.warning("%s", warning)
     if nodes:
-        configure_logs(settings.log_level, settings.log_format)
         asyncio.run(_serve_machine(settings, nodes))
     else:
         run_process(settings, partial(_serve, settings, Mode(is_standalone)))

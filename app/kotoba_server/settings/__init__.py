@@ -8,6 +8,7 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 - ``memory.py``: the memory that the process may use, for defaults that depend on it.
 - ``values.py``: parsers and validators of single values.
 - ``loading.py``: loading from the command line and environment, and passing settings to a child.
+- ``unknown.py``: warnings about variables that are not settings.
 - ``listing.py``: the settings as ``SHOW SETTINGS`` lists them.
 - ``reference.py``: the generator of ``docs/configuration.md``.
 """
@@ -17,6 +18,7 @@ from kotoba_server.settings.core import description_of, subject_of
 from kotoba_server.settings.loading import child_environment, load_settings, variables_of
 from kotoba_server.settings.model import NodeSettings
 from kotoba_server.settings.reference import configuration_markdown, described_settings
+from kotoba_server.settings.unknown import unknown_variable_warnings
 from kotoba_server.settings.values import parse_address
 
 __all__ = [
@@ -32,5 +34,6 @@ __all__ = [
     "option_of",
     "parse_address",
     "subject_of",
+    "unknown_variable_warnings",
     "variables_of",
 ]

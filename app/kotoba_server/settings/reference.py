@@ -34,6 +34,15 @@ def configuration_markdown() -> str:
         "Most servers (`kotoba-cluster`) need only the common settings. Those of",
         "[the client](#the-client-kotoba) are at the end. Those for [tuning](#tuning) pace",
         "internal work, and rarely need a change.",
+        "",
+        "A server ignores a `KOTOBA_` variable that is not a setting, and logs a warning when it",
+        "starts. The warning names the nearest setting, and never the value:",
+        "",
+        "> KOTOBA_ISOLATON is not a setting, and is ignored; did you mean KOTOBA_ISOLATION?",
+        "",
+        "The client's variables get no warning, nor do those that Kubernetes sets for a service",
+        "whose name begins with `kotoba`. `kotoba-cluster dev` prints the warning on stderr. So",
+        "does `kotoba`, for a variable that resembles one of its own.",
     ]
     for title, settings in described_settings().items():
         lines += ["", f"## {title}", ""]

@@ -23,6 +23,7 @@ from kotoba_server.daemon.dev_cluster import (
     free_run,
 )
 from kotoba_server.daemon.startup_watch import POLL_S, StartupWatch
+from kotoba_server.settings import unknown_variable_warnings
 from kotoba_server.settings.oidc import check_oidc_file
 
 __all__ = ["dev"]
@@ -53,6 +54,8 @@ def dev(
 
     ``settings`` go to every server.
     """
+    for warning in unknown_variable_warnings(os.environ):
+        print(f"kotoba-cluster: {warning}", file=sys.stderr)
     if oidc_file is not None:
         _check_sign_on(oidc_file, is_new=data_dir is None or not any(data_dir.glob("*")))
         settings = {**(settings or {}), "oidc_file": oidc_file.absolute()}
