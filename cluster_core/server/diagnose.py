@@ -11,8 +11,6 @@ from dataclasses import replace
 from itertools import compress
 from typing import Final, NamedTuple
 
-import msgspec
-
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.ports import Clock, StorageState
@@ -265,18 +263,14 @@ class Diagnostics:
 
 
 def _usage_of(member: ListedMember, report: Report, disk: StorageState) -> ServerUsage:
-    usage = ServerUsage(
+    load = report.load
+    return ServerUsage(
         member_id=member.member_id,
         node_id=member.node_id,
         version=report.version,
         disk_state="nearly_full" if disk == "ok" and is_disk_nearly_full(report) else disk,
         disk_bytes=report.disk_bytes,
         disk_free_bytes=report.disk_free_bytes,
-    )
-    if (load := report.load) is None:  # a release before 0.9.0
-        return usage
-    return msgspec.structs.replace(
-        usage,
         disk_capacity_bytes=load.disk_capacity_bytes,
         uptime_s=load.uptime_s,
         cpu_s=load.cpu_s,

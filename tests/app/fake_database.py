@@ -688,15 +688,23 @@ class FakeDatabase:
 
     async def usage(self) -> ClusterUsage:
         self._note("usage")
-        older = ServerUsage(
+        server = ServerUsage(
             member_id="node2",
             node_id="node2",
-            version="0.8.0",
+            version="0.9.0",
             disk_state="nearly_full",
             disk_bytes=1 << 30,
             disk_free_bytes=1 << 20,
+            disk_capacity_bytes=1 << 31,
+            uptime_s=60.0,
+            cpu_s=None,
+            memory_bytes=None,
+            memory_budget_bytes=None,
+            statements=0,
+            statement_errors=0,
+            statement_durations=[],
         )
-        return ClusterUsage(servers=[older], unreachable=["node3"])
+        return ClusterUsage(servers=[server], unreachable=["node3"])
 
     async def measure(self) -> ServerMetrics:
         self._note("measures")

@@ -12,8 +12,12 @@ from tests.dashboard.visit import Visitor, eventually, expect, look
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-DISK: Final = {"disk_state": "ok", "disk_bytes": 1 << 30, "disk_free_bytes": 3 << 30}
-NO_ROUTE: Final = {"type": "/", "title": "", "status": 404, "detail": "none", "code": "not_found"}
+DISK: Final = {
+    "disk_state": "ok",
+    "disk_bytes": 1 << 30,
+    "disk_free_bytes": 3 << 30,
+    "disk_capacity_bytes": 8 << 30,
+}
 INKED: Final = """(canvas) => {
   const { width, height } = canvas, context = canvas.getContext("2d");
   const inked = (x) => context.getImageData(x, 0, width / 2, height).data.some(Boolean);
@@ -84,13 +88,13 @@ def test_real_servers_show_every_figure_also_in_a_named_database(
 
 
 def test_the_servers_rates_add_up_and_their_histograms_merge(page: Any) -> None:
-    older = {**DISK, "member_id": "node3", "node_id": "node3", "version": "<b>0.8.0</b>"}
+    unmeasured = {"version": "<b>0.9.0</b>", "cpu_s": None, "memory_bytes": None}
     script(
         page,
         lambda poll: [
             reading("node1", 2 * poll, {1: 90}),
             reading("node2", 2 * poll, {20: 6, 300: 4}),
-            older | {"disk_state": "nearly_full"},
+            reading("node3", 0, {}) | unmeasured | {"disk_state": "nearly_full"},
         ],
     )
     expect(figure(page, "Cypher statements")).to_have_text("100 per second")
@@ -102,7 +106,7 @@ def test_the_servers_rates_add_up_and_their_histograms_merge(page: Any) -> None:
         [VERSION, "2 h", "90", "25 % of a core", "512.0 MiB of 2.0 GiB budget", disk]
     )
     expect(row(page, "node3").get_by_role("cell")).to_have_text(
-        ["disk nearly full", "<b>0.8.0</b>", *"\N{EN DASH}" * 4, disk]
+        ["disk nearly full", "<b>0.9.0</b>", "2 h", *"\N{EN DASH}" * 3, disk]
     )
     look(page, "the servers")
 
@@ -113,32 +117,6 @@ def test_a_restarted_server_gives_no_rate(page: Any) -> None:
         lambda poll: [reading("node1", poll, {1: 7}), reading("node2", 1_000 - poll, {1: 50})],
     )
     expect(figure(page, "Cypher statements")).to_have_text("7 per second")
-
-
-def test_a_server_without_the_route_still_gives_a_page(page: Any) -> None:
-    page.route("**/v1/usage", lambda route: route.fulfill(status=404, json=NO_ROUTE))
-    page.reload()
-    expect(page.get_by_role("main")).to_contain_text("of an older release")
-    expect(page.get_by_role("main")).to_contain_text(f"node1 runs release {VERSION}")
-
-
-def test_rates_are_shown_if_only_some_requests_reach_a_server_with_the_route(page: Any) -> None:
-    requests = itertools.count()
-
-    def balance(route: Any) -> None:
-        if (number := next(requests)) % 4:
-            route.fulfill(status=404, json=NO_ROUTE)
-        else:
-            route.fulfill(
-                json={"servers": [reading("node1", 2 * number, {1: 7})], "unreachable": []}
-            )
-
-    page.route("**/v1/usage", balance)
-    page.reload()
-    expect(figure(page, "Cypher statements")).to_have_text("7 per second")
-    for _ in range(3):
-        with page.expect_response(lambda response: "usage" in response.url and response.ok):
-            assert not page.get_by_text("of an older release").count()
 
 
 def test_a_chart_is_empty_before_the_page_was_opened(page: Any) -> None:

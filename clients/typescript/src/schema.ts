@@ -5847,8 +5847,7 @@ export interface components {
         };
         /**
          * ServerUsage
-         * @description The figures of one server. Those that it does not measure are null: a server of a release
-         *     before 0.9.0 reports only its version and its disk.
+         * @description The figures of one server. Those that it does not measure are null.
          */
         ServerUsage: {
             /** Member Id */
@@ -5875,39 +5874,44 @@ export interface components {
             disk_free_bytes: number;
             /**
              * Disk Capacity Bytes
+             * Format: int64
              * @description The size of the file system, which may also hold other files.
              */
-            disk_capacity_bytes?: number | null;
-            /** Uptime S */
-            uptime_s?: number | null;
+            disk_capacity_bytes: number;
+            /**
+             * Uptime S
+             * Format: double
+             */
+            uptime_s: number;
             /**
              * Cpu S
              * @description The CPU time of the server's process, without its worker and plugin processes.
              */
-            cpu_s?: number | null;
+            cpu_s: number | null;
             /**
              * Memory Bytes
              * @description The resident memory of that process, without mapped files.
              */
-            memory_bytes?: number | null;
+            memory_bytes: number | null;
             /** Memory Budget Bytes */
-            memory_budget_bytes?: number | null;
+            memory_budget_bytes: number | null;
             /**
              * Statements
+             * Format: int64
              * @description The Cypher statements that have ended, in all databases except `system`. Those that did not compile are not counted.
              */
-            statements?: number | null;
+            statements: number;
             /**
              * Statement Errors
+             * Format: int64
              * @description Those of them that failed.
              */
-            statement_errors?: number | null;
+            statement_errors: number;
             /**
              * Statement Durations
              * @description Their histogram, in ascending order. It is not cumulative, and omits empty buckets.
-             * @default []
              */
-            statement_durations?: components["schemas"]["DurationBucket"][];
+            statement_durations: components["schemas"]["DurationBucket"][];
         };
         /**
          * ShortestPath

@@ -30,21 +30,21 @@ class ServerUsage(msgspec.Struct, frozen=True, kw_only=True):
     disk_bytes: int
     """The size of the store."""
     disk_free_bytes: int
-    disk_capacity_bytes: int | None = None
+    disk_capacity_bytes: int
     """The size of the file system, which may also hold other files."""
-    uptime_s: float | None = None
-    cpu_s: float | None = None
+    uptime_s: float
+    cpu_s: float | None
     """The CPU time of the server's process, without its worker and plugin processes."""
-    memory_bytes: int | None = None
+    memory_bytes: int | None
     """The resident memory of that process, without mapped files."""
-    memory_budget_bytes: int | None = None
-    statements: int | None = None
+    memory_budget_bytes: int | None
+    statements: int
     """The Cypher statements that have ended, in all databases except `system`. Those that did not
     compile are not counted.
     """
-    statement_errors: int | None = None
+    statement_errors: int
     """Those of them that failed."""
-    statement_durations: list[DurationBucket] = []
+    statement_durations: list[DurationBucket]
     """Their histogram, in ascending order. It is not cumulative, and omits empty buckets."""
 
 

@@ -183,7 +183,8 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     shortages: list[Shortage] = []
     late_expiries: list[ExpiryStatus] = []
     sparing_expiries: list[ExpiryStatus] = []
-    load: Load | None = None
+    load: Load = Load(0.0, None, None, None, 0, StatementTotals(0, {}))
+    """Every server sends it. It has a default because the fields before it do."""
 
 
 class PartitionFacts(NamedTuple):

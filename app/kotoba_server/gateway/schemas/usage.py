@@ -14,18 +14,7 @@ class DurationBucket(ResponseModel):
 
 @derived_from(usage.ServerUsage)
 class ServerUsage(ResponseModel):
-    """The figures of one server. Those that it does not measure are null: a server of a release
-    before 0.9.0 reports only its version and its disk.
-    """
-
-    disk_capacity_bytes: int | None = None
-    uptime_s: float | None = None
-    cpu_s: float | None = None
-    memory_bytes: int | None = None
-    memory_budget_bytes: int | None = None
-    statements: int | None = None
-    statement_errors: int | None = None
-    statement_durations: list[DurationBucket] = []  # noqa: RUF012
+    """The figures of one server. Those that it does not measure are null."""
 
 
 @derived_from(usage.ClusterUsage)

@@ -3,7 +3,7 @@
 import type { ListedMember } from "kotoba-client";
 import { Chart } from "../activity/chart.js";
 import { rounded } from "../parts.js";
-import { type Load, loads, obstacle, readings, STEP_S } from "./usage.js";
+import { isForbidden, type Load, loads, readings, STEP_S } from "./usage.js";
 import { isSilent } from "./verdict.js";
 
 const FIGURES: readonly (readonly [keyof Load, string, string])[] = [
@@ -13,7 +13,7 @@ const FIGURES: readonly (readonly [keyof Load, string, string])[] = [
 ];
 
 export function LoadCharts({ members }: { members: readonly ListedMember[] }) {
-  if (obstacle.value !== undefined) return null;
+  if (isForbidden.value) return null;
   const now = loads.value.at(-1);
   const omitted = members.filter((member) => {
     const reading = readings.value.get(member.member_id);

@@ -6,7 +6,7 @@ import { count, rounded, sizeOf } from "../parts.js";
 import { type Cluster, issues } from "./live.js";
 import { durationOf, stateOf } from "./member.js";
 import { shown } from "./shown.js";
-import { obstacle, type Rates, type Reading, readings } from "./usage.js";
+import { isForbidden, type Rates, type Reading, readings } from "./usage.js";
 import { isSilent } from "./verdict.js";
 
 type Tone = "well" | "caution" | "trouble";
@@ -21,14 +21,9 @@ const DISK_TONES = {
   full: "trouble",
   failed: "trouble",
 } as const;
-const OBSTACLES = {
-  forbidden: "Load and resource usage are shown only to users who may read all databases in full.",
-  unsupported: "The connected server is of an older release, which reports no load or usage.",
-};
 
 export function Servers({ known: { members, status } }: { known: Cluster }) {
-  if (obstacle.value !== undefined)
-    return <OwnServer status={status} why={OBSTACLES[obstacle.value]} />;
+  if (isForbidden.value) return <OwnServer status={status} />;
   return (
     <div class="servers" tabIndex={0} role="region" aria-label="Resource usage">
       <table>
@@ -58,20 +53,16 @@ export function Servers({ known: { members, status } }: { known: Cluster }) {
 }
 
 /** Stands in for the table, with what the status tells every user. */
-function OwnServer({
-  status: { node_id, version, storage },
-  why,
-}: {
-  status: ClusterStatus;
-  why: string;
-}) {
+function OwnServer({ status: { node_id, version, storage } }: { status: ClusterStatus }) {
   return (
     <p class="own-server">
       <span>
         <b>{node_id}</b> runs release {version}, and has {sizeOf(storage.disk_free_bytes)} of free
         disk space.
       </span>
-      <span class="quiet">{why}</span>
+      <span class="quiet">
+        Load and resource usage are shown only to users who may read all databases in full.
+      </span>
     </p>
   );
 }
@@ -115,7 +106,7 @@ function healthOf(member: ListedMember, reading: Reading | undefined): [Tone, st
 function Figures({ usage, rates }: Reading) {
   return (
     <>
-      <td>{usage.uptime_s == null ? "–" : durationOf(Math.floor(usage.uptime_s))}</td>
+      <td>{durationOf(Math.floor(usage.uptime_s))}</td>
       <td>{rates ? rounded(rates.statements) : "–"}</td>
       <td class="gauge">
         <Cpu cores={rates?.cores ?? null} />

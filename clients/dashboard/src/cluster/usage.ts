@@ -1,13 +1,7 @@
 /** Resource usage of the servers: polls their counters, and turns two readings into rates. */
 
 import { batch, signal } from "@preact/signals";
-import {
-  type ClusterUsage,
-  Forbidden,
-  KotobaError,
-  NotFound,
-  type ServerUsage,
-} from "kotoba-client";
+import { type ClusterUsage, Forbidden, KotobaError, type ServerUsage } from "kotoba-client";
 import { SECONDS } from "../activity/changes.js";
 import { client } from "../client.js";
 import { poll } from "../poll.js";
@@ -18,8 +12,6 @@ const STEPS = SECONDS / STEP_S;
 /** Readings that are further apart, as after a hidden tab, give no rate. */
 const INTERVAL_S_MAX = 10;
 const QUANTILE = 0.95;
-/** During an upgrade, a load balancer or a failover may pick a server that lacks the route. */
-const TRIES = 5;
 
 /** What a server did between two readings. */
 export interface Rates {
@@ -49,13 +41,13 @@ export interface Load {
 export const readings = signal<ReadonlyMap<string, Reading>>(new Map());
 /** One value for each step of the last five minutes, newest last. Null was not measured. */
 export const loads = signal<readonly (Load | null)[]>(Array(STEPS).fill(null));
-/** Why there are no readings: the user's privileges, or the release of the connected server. */
-export const obstacle = signal<"forbidden" | "unsupported">();
+/** True if the user's privileges allow no readings. */
+export const isForbidden = signal(false);
 
 export function watchUsage(): void {
   let chartedUntil = performance.now();
   poll(async () => {
-    if (refusal.peek() || obstacle.peek() === "forbidden") return;
+    if (refusal.peek() || isForbidden.peek()) return;
     const servers = await read();
     const steps = Math.max(1, Math.round((performance.now() - chartedUntil) / 1_000 / STEP_S));
     chartedUntil += steps * STEP_S * 1_000;
@@ -67,16 +59,13 @@ export function watchUsage(): void {
   }, STEP_S * 1_000);
 }
 
-async function read(tries = TRIES): Promise<readonly ServerUsage[]> {
+async function read(): Promise<readonly ServerUsage[]> {
   try {
     const answer = await client.using({ timeoutMs: PATIENCE_MS }).request("GET", "/v1/usage");
-    obstacle.value = undefined;
     return (answer as ClusterUsage).servers;
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error; // the health banner reports the others
-    if (error instanceof NotFound && tries > 1) return read(tries - 1);
-    if (error instanceof Forbidden) obstacle.value = "forbidden";
-    if (error instanceof NotFound) obstacle.value = "unsupported";
+    if (error instanceof Forbidden) isForbidden.value = true;
     return [];
   }
 }
@@ -93,7 +82,7 @@ function updated(
   return after;
 }
 
-/** Returns undefined if the server has no counters, or has restarted between the readings. */
+/** Returns undefined if the server has restarted between the readings. */
 function ratesOf(before: ServerUsage, now: ServerUsage): Rates | undefined {
   const increase = (name: "uptime_s" | "cpu_s" | "statements" | "statement_errors"): number =>
     (now[name] ?? Number.NaN) - (before[name] ?? Number.NaN);
@@ -101,14 +90,12 @@ function ratesOf(before: ServerUsage, now: ServerUsage): Rates | undefined {
   const cpuS = increase("cpu_s");
   const isContinuous = seconds > 0 && seconds <= INTERVAL_S_MAX && increase("statements") >= 0;
   if (!isContinuous || cpuS < 0) return undefined;
-  const earlier = new Map(
-    before.statement_durations?.map(({ upto_ms, count }) => [upto_ms, count]),
-  );
+  const earlier = new Map(before.statement_durations.map(({ upto_ms, count }) => [upto_ms, count]));
   return {
     cores: Number.isNaN(cpuS) ? null : cpuS / seconds,
     statements: increase("statements") / seconds,
     errors: increase("statement_errors") / seconds,
-    durations: (now.statement_durations ?? []).map(({ upto_ms, count }) => [
+    durations: now.statement_durations.map(({ upto_ms, count }) => [
       upto_ms,
       count - (earlier.get(upto_ms) ?? 0),
     ]),

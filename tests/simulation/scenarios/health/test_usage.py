@@ -2,12 +2,11 @@
 
 import asyncio
 
-import msgspec
 import pytest
 
 from cluster_core.common.reports.usage import ClusterUsage
 from cluster_core.cypher.errors import CypherError
-from cluster_core.server.diagnose import USAGE_S, Diagnostics
+from cluster_core.server.diagnose import USAGE_S
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import settle
 
@@ -64,25 +63,5 @@ def test_a_disk_is_nearly_full_exactly_where_the_issue_says_so() -> None:
         (issue,) = await first.ask(lambda cluster: cluster.issues())
         assert (issue.code, issue.nodes) == ("disk_nearly_full", [second.name])
         second.empty_disk()
-
-    play(1, scenario)
-
-
-def test_a_report_of_an_older_release_gives_the_version_and_the_disk(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(
-        Diagnostics,
-        "_report",
-        lambda self, report=Diagnostics._report: msgspec.structs.replace(
-            report(self), version="0.8.0", load=None
-        ),
-    )
-
-    async def scenario(world: World) -> None:
-        await settle(world, 1)
-        _, peer, _ = (await usage_at(world.nodes[0])).servers
-        assert (peer.version, peer.uptime_s, peer.statements) == ("0.8.0", None, None)
-        assert peer.disk_free_bytes > 0
 
     play(1, scenario)
