@@ -7,7 +7,7 @@ A key names one thing that a program can use; its parts are separated by `` > ``
 ``possible`` for null in an output, and empty otherwise. Types, enum values and argument positions
 are keys of their own.
 
-This file imports nothing from ``tests``, so that it also runs as a script on an earlier release.
+This file imports nothing from ``tests``, so that it also runs as a script on the previous release.
 """
 
 import asyncio
@@ -28,15 +28,15 @@ import typer
 from prometheus_client.parser import text_string_to_metric_families
 
 PUBLIC_MODULES: Final = (
-    "app",
     "cluster_core",
     "cluster_core.errors",
     "kotoba_client",
     "kotoba_plugin",
+    "kotoba_server",
     "kotobadb",
 )
 SEPARATOR: Final = " > "
-_PACKAGES: Final = ("app", "cluster_core", "kotoba_", "kotobadb", "pytest_kotoba")
+_PACKAGES: Final = ("cluster_core", "kotoba_", "kotobadb", "pytest_kotoba")
 _LISTINGS: Final = (
     "SHOW PROCEDURES YIELD name, argumentDescription, returnDescription",
     "SHOW FUNCTIONS YIELD name, argumentDescription RETURN name, argumentDescription, []",
@@ -46,16 +46,16 @@ Fact = tuple[tuple[str, ...], str]
 Surface = dict[str, str]
 
 
-def describe(modules: Iterable[str] = PUBLIC_MODULES) -> Surface:
-    # The old import paths work in every release.
-    from app.main import create_api
+def describe() -> Surface:
+    from kotoba_server.cli.client import client_app
+    from kotoba_server.cli.server import server_app
+    from kotoba_server.gateway.main import create_api
 
     facts = [*_routes(create_api().openapi()), *_settings(), *asyncio.run(_of_a_server())]
     facts += [*_neo4j_codes(), *_chart_values(), *_fixtures()]
-    cli = importlib.import_module("app.cli")
-    for name, program in (("kotoba", cli.client_app), ("kotoba-cluster", cli.server_app)):
+    for name, program in (("kotoba", client_app), ("kotoba-cluster", server_app)):
         facts += _command(("command", name), typer.main.get_command(program))
-    for module in modules:
+    for module in PUBLIC_MODULES:
         facts += _module(module)
     surface: Surface = {}
     for path, value in facts:
@@ -165,22 +165,16 @@ def _command(path: tuple[str, ...], command: Any) -> Iterator[Fact]:
 
 
 def _settings() -> Iterator[Fact]:
-    from app.settings import ClientSettings, NodeSettings
+    from kotoba_server.settings import ClientSettings, NodeSettings
 
+    names = [*NodeSettings.model_fields, *(one.name for one in dataclasses.fields(ClientSettings))]
     yield ("setting",), ""
-    for settings in (NodeSettings, ClientSettings):
-        if dataclasses.is_dataclass(settings):
-            names = [field.name for field in dataclasses.fields(settings)]
-        else:
-            names = list(settings.model_fields)
-        yield from ((("setting", name), "") for name in names)
+    yield from ((("setting", name), "") for name in names)
 
 
 async def _of_a_server() -> list[Fact]:
-    from app.main import create_app
-    from cluster_core.config import ClusterConfig
-
-    from cluster_core.cluster import KotobaCluster
+    from cluster_core import ClusterConfig, KotobaCluster
+    from kotoba_server import create_app
 
     cluster = KotobaCluster("node1", ClusterConfig(partition_count=1))
     await cluster.start("127.0.0.1:8080")
@@ -281,26 +275,18 @@ def _object(path: tuple[str, ...], value: object) -> Iterator[Fact]:
         return
     if inspect.iscoroutinefunction(value):
         yield (*path, "async"), "required"
-    yield from _parameters(path, parameters, getattr(value, "old_keywords", {}))
+    yield from _parameters(path, parameters)
 
 
-def _parameters(
-    path: tuple[str, ...], parameters: Iterable[inspect.Parameter], old_keywords: dict[str, str]
-) -> Iterator[Fact]:
-    """An old keyword stands in for its successor, so it shares that one's position."""
+def _parameters(path: tuple[str, ...], parameters: Iterable[inspect.Parameter]) -> Iterator[Fact]:
     for position, one in enumerate(one for one in parameters if one.name != "self"):
-        names = [old for old, new in old_keywords.items() if new == one.name]
         if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
             yield (*path, "(*)" if one.kind == one.VAR_POSITIONAL else "(**)"), ""
-        else:
-            yield (
-                (*path, f"({one.name})"),
-                "" if names or one.default is not one.empty else "required",
-            )
-            names.append(one.name)
-        if one.kind <= one.VAR_POSITIONAL:
-            yield from (((*path, f"({name})", f"position {position}"), "") for name in names)
+            continue
+        yield (*path, f"({one.name})"), "required" if one.default is one.empty else ""
+        if one.kind != one.KEYWORD_ONLY:
+            yield (*path, f"({one.name})", f"position {position}"), ""
 
 
 if __name__ == "__main__":
-    sys.stdout.write(to_text(describe(sys.argv[1:] or PUBLIC_MODULES)))
+    sys.stdout.write(to_text(describe()))

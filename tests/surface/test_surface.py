@@ -1,10 +1,8 @@
-"""Tests that the public API still has everything that a recorded release offered.
+"""Tests that the changelog lists each break of the previous release's public surface.
 
 Additions pass, unless they are required. That includes a new field of a response: the clients'
-models are generated from its schema, and must also read an earlier release's responses, so give it
-a default in ``gateway/schemas/``.
-
-For a rename, add a row to ``cluster_core/compat/aliases.py``.
+models are generated from its schema, and must also read the previous release's responses, so give
+it a default in ``gateway/schemas/``. ``breaks.py`` says how the changelog lists a break.
 """
 
 from pathlib import Path
@@ -12,95 +10,121 @@ from pathlib import Path
 import pytest
 
 import kotoba_plugin
-from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
-from tests.surface.describe import PUBLIC_MODULES, SEPARATOR, describe, from_text, to_text
+from cluster_core.common.release import VERSION
+from tests.documents import ROOT
+from tests.previous_release import PREVIOUS
+from tests.surface.breaks import breaks, unlisted_breaks
+from tests.surface.describe import SEPARATOR, describe, from_text, to_text
 
-RELEASES = {path.stem: from_text(path.read_text()) for path in Path(__file__).parent.glob("*.txt")}
+RECORD = Path(__file__).with_name(f"{PREVIOUS}.txt")
+CHANGELOG = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
 
-_INDEX_FIELDS = ("properties", "twins", "unique")
-_ADDED_AFTER_FIRST_RELEASE = {
-    "DELETE /v1/indexes/{}/{} > response 200 application/json >": _INDEX_FIELDS,
-    "GET /v1/indexes > response 200 application/json > {} > indexes > [] >": _INDEX_FIELDS,
-    "POST /v1/indexes > response 200 application/json >": _INDEX_FIELDS,
-    "POST /v1/indexes > response 201 application/json >": _INDEX_FIELDS,
-    "GET /v1/status > response 200 application/json >": ("cautions", "follow", "mode"),
-}
-DELIBERATE = {
-    "333d3b2": (
-        "route > POST /v1/query > response 200 application/json > {} > rows > [] > {} > via: may",
-        "python > app.internal.transport > HttpTransport > asgi > async",
-        "python > app.internal.transport > HttpTransport > identify > ",
-        "python > app.internal.transport > HttpTransport > set_peers > ",
-        "python > app.main > Gateway > (",
-        # These work, but a forwarded method has its signature only on an instance.
-        "python > cluster_core.cluster > KotobaCluster > on_",
-        # This release had no clients, and cannot share a cluster with a later one.
-        *(
-            f"route > {response} {{}} > {field}: newly always"
-            for response, fields in _ADDED_AFTER_FIRST_RELEASE.items()
-            for field in fields
-        ),
-    ),
-}
-"""Accepted differences, by the start of their descriptions. See CHANGELOG.md."""
-_BACKUP_PROGRESS = tuple(
-    f"route > {response} {{}} > backups > [] > {{}} > progress: newly always"
-    for response in (
-        "DELETE /v1/backups/{} > response 200 application/json >",
-        "GET /v1/backups > response 200 application/json > {} > jobs > [] >",
-        "POST /v1/backups > response 202 application/json >",
-    )
+FLAG = "command > kotoba > restore > --force"
+SHARED_FLAG = "command > kotoba > status > --json"
+ARGUMENT = "python > cluster_core > KotobaCluster > get_node > (timeout_ms)"
+FIELD = "route > GET /v1/nodes/{} > response 200 application/json > {} > labels"
+SMALL = (
+    *(FLAG, SHARED_FLAG, ARGUMENT, f"{FIELD} > type string"),
+    "command > kotoba > restore > --json",
+    "python > cluster_core > KotobaCluster > get_edge > (timeout_ms)",
+    "route > POST /v1/query > request application/json > {} > labels",
+    "metric > kotoba_hits counter",
+    "procedure > db.labels",
+    "setting > tick_ms",
 )
-"""0.8.0 has published the field as required. The Python client gives it a default of its own."""
-for _release in RELEASES.keys() - {"333d3b2", "56c57f4"}:
-    DELIBERATE[_release] = (*DELIBERATE.get(_release, ()), *_BACKUP_PROGRESS)
+"""The leaves of a small surface."""
 
 
-def current_name(key):
-    """Translate old flags, subcommands and settings as the command line does."""
-    kind, *parts = key.split(SEPARATOR)
-    if kind == "setting":
-        parts = [SETTINGS.get(part, part) for part in parts]
-    elif kind == "command":
-        words = CLI_WORDS | {a.replace("_", "-"): b.replace("_", "-") for a, b in SETTINGS.items()}
-        for index, part in enumerate(parts):
-            word = part.lstrip("-")
-            parts[index] = part.removesuffix(word) + words.get(word, word)
-    return SEPARATOR.join([kind, *parts])
-
-
-def breaks(recorded, current):
-    """Return the changes that can break a program written for ``recorded``."""
-    found = []
-    recorded = {key if key in current else current_name(key): one for key, one in recorded.items()}
-    for key, value in recorded.items():
-        parent = key.rpartition(SEPARATOR)[0]
-        if key not in current:
-            if value != "possible" and (not parent or parent in current):
-                found.append(f"{key}: removed")
-        elif value == "always" != current[key]:
-            found.append(f"{key}: may be absent")
-    for key, value in current.items():
-        is_new = value != recorded.get(key) and key.rpartition(SEPARATOR)[0] in recorded
-        if is_new and value in ("required", "possible", "always"):
-            found.append(f"{key}: newly {value}")
-    return sorted(found)
+@pytest.fixture(scope="module")
+def recorded():
+    return from_text(RECORD.read_text())
 
 
 @pytest.fixture(scope="module")
 def current():
-    keys = (key.split(SEPARATOR) for surface in RELEASES.values() for key in surface)
-    recorded = {parts[1] for parts in keys if parts[0] == "python" and len(parts) == 2}
-    return describe(recorded.union(PUBLIC_MODULES))
+    return describe()
+
+
+def without(surface, key):
+    return {
+        other: value
+        for other, value in surface.items()
+        if not (other + SEPARATOR).startswith(key + SEPARATOR)
+    }
+
+
+def unlisted_in_small(removed, section, older=""):
+    paths = [key.split(SEPARATOR) for key in SMALL]
+    surface = {SEPARATOR.join(path[: n + 1]): "" for path in paths for n in range(len(path))}
+    changelog = f"# Changelog\n\n## 2.0.0\n\n{section}\n\n## 1.0.0\n\n{older}\n"
+    return unlisted_breaks(surface, without(surface, removed), changelog, "2.0.0")
+
+
+def test_only_the_previous_release_is_recorded():
+    assert list(RECORD.parent.glob("*.txt")) == [RECORD]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", sorted(RELEASES))
-def test_nothing_of_a_release_is_removed_or_newly_required(release, current):
-    found = breaks(RELEASES[release], current)
-    deliberate = DELIBERATE.get(release, ())
-    assert [one for one in found if not one.startswith(deliberate)] == []
-    assert all(any(one.startswith(start) for one in found) for start in deliberate)
+def test_the_changelog_lists_each_break(recorded, current):
+    assert unlisted_breaks(recorded, current, CHANGELOG, VERSION) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "key",
+    [
+        "command > kotoba > restore",
+        "command > kotoba-cluster > --failure-timeout-ms",
+        "metric > kotoba_replicas gauge",
+        "python > cluster_core > KotobaCluster > declare_index",
+        "python > cluster_core > KotobaCluster > create_key > (name)",
+        "route > GET /v1/status",
+        "setting > isolation",
+    ],
+)
+def test_the_real_changelog_does_not_excuse_another_removal(recorded, current, key):
+    found = unlisted_breaks(recorded, without(current, key), CHANGELOG, VERSION)
+    assert f"{key}: removed" in found
+
+
+@pytest.mark.parametrize(
+    ("removed", "section"),
+    [
+        (FLAG, "### Removed\n| `--force` | Nothing |"),
+        (FLAG, "### Removed\n- The flag\n  `kotoba restore --force`"),
+        (SHARED_FLAG, "### Removed\n| `kotoba status --json` | Nothing |"),
+        (ARGUMENT, "### Removed\n| `KotobaCluster.get_node(timeout_ms=)` | Nothing |"),
+        (FIELD, "### Removed\n| `labels` of `GET /v1/nodes/{cid}` | Nothing |"),
+        (f"{FIELD} > type string", "### Changed\n- `labels` in `/v1/nodes/{cid}` is a list."),
+        ("metric > kotoba_hits counter", "### Removed\n| `kotoba_hits_total` | Nothing |"),
+        ("procedure > db.labels", "### Removed\n| `db.labels()` | Nothing |"),
+        ("setting > tick_ms", "### Removed\n| `--tick-ms`, `KOTOBA_TICK_MS` | Nothing |"),
+    ],
+)
+def test_a_listed_break_passes_only_in_the_current_section(removed, section):
+    assert unlisted_in_small(removed, section) == []
+    assert unlisted_in_small(removed, "", older=section) == [f"{removed}: removed"]
+
+
+@pytest.mark.parametrize(
+    ("removed", "section"),
+    [
+        (FLAG, "### Removed\n| --force | Nothing |"),
+        (FLAG, "### Removed\n| `--force-all` | Nothing |"),
+        (FLAG, "### Removed\n| `--insist` | `--force` |"),
+        (FLAG, "### Changed\n- `--force` is faster."),
+        (FLAG, "### Added\n- `--force`"),
+        (SHARED_FLAG, "### Removed\n| `--json` | Nothing |"),
+        (SHARED_FLAG, "### Removed\n| `kotoba restore --json` | |\n| `kotoba status --all` | |"),
+        ("command > kotoba > restore", "### Removed\n| `kotoba restore --force` | Nothing |"),
+        (ARGUMENT, "### Removed\n| `get_edge(timeout_ms=)` | Nothing |"),
+        (FIELD, "### Removed\n| `labels` of `POST /v1/query` | Nothing |"),
+        ("route > POST /v1/query", "### Removed\n| `labels` of `POST /v1/query` | Nothing |"),
+        ("setting > tick_ms", "### Removed\n| `--tick-ms` | Nothing |"),
+    ],
+)
+def test_a_mere_mention_does_not_list_a_break(removed, section):
+    assert unlisted_in_small(removed, section) == [f"{removed}: removed"]
 
 
 def test_the_plugin_api_is_recorded_and_stays_small(current):
@@ -130,4 +154,4 @@ def test_a_record_reads_back_unchanged(current):
 def test_removals_and_new_requirements_are_breaks_and_additions_are_not(change, expected):
     recorded = {"f": "", "f > (a)": "", "f > (b)": "required", "f > out": "always"}
     changed = {key: value for key, value in (recorded | change).items() if value is not None}
-    assert breaks(recorded, changed) == expected
+    assert list(map(str, breaks(recorded, changed))) == expected
