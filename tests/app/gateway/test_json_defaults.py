@@ -1,4 +1,4 @@
-"""Tests that requests which release 333d3b2 accepted still get the same responses."""
+"""Tests the defaults of the JSON API on a real server: ``via``, and the limits on lists."""
 
 import httpx
 import pytest
