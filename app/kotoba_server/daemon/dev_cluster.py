@@ -165,7 +165,7 @@ class LocalCluster:
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
             **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
-            # A variable, so that ``options`` override it and an older release ignores it.
+            # A variable, so that ``options`` override it.
             _MEMORY: str(budget),
             **(variables or {}),
         }

@@ -55,7 +55,7 @@ class Interrupted(InvalidRequest):
 
 
 class Dialect(NamedTuple):
-    """The released differences between the protocols, on which programs may rely."""
+    """The differences between the protocols."""
 
     integer_ids: bool = True
     """``id()`` returns an integer instead of the CID."""

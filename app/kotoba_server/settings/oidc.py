@@ -36,7 +36,7 @@ _HASHED_IF_SET: Final = (
     "token_params",
     "claims.audience",
 )
-"""Keys that 0.7.0 lacks. Its servers must compute the same fingerprint for the same file."""
+"""The previous release hashes these only if they are set, and its fingerprints must match."""
 
 
 class ProviderSettings(msgspec.Struct, frozen=True, kw_only=True):

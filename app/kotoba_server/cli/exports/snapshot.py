@@ -83,7 +83,7 @@ class Snapshot:
         except GaveUp as error:  # such as for a timestamp that a long write keeps from closing
             note(f"reading with queries, which is several times slower; the faster way {error}")
             return None
-        except CommandFailed:  # no admin, or an older server
+        except CommandFailed:  # no admin
             return None
         return (
             (what, batch, progress)
