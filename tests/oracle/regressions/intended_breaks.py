@@ -21,7 +21,12 @@ class Break(NamedTuple):
     """What the changelog's current section has in backticks."""
 
 
-BREAKS: Final[tuple[Break, ...]] = ()
+BREAKS: Final[tuple[Break, ...]] = (
+    Break("RETURN toInteger('-9223372036854775808.5')", "toInteger"),
+    Break("RETURN toInteger('٩٢٢٣٣٧٢٠٣٦٨٥٤٧٧٥٨٠٨')", "toInteger"),
+    Break("SHOW FUNCTIONS", "SHOW FUNCTIONS"),
+    Break("SHOW PROCEDURES", "SHOW PROCEDURES"),
+)
 
 
 def subjects_of(case: Case) -> tuple[str, ...]:
