@@ -26,14 +26,12 @@ if TYPE_CHECKING:
         RebalancingStatus,
     )
     from cluster_core.coordinator.statements.execution.delete_all import Cleared
-    from cluster_core.coordinator.statements.execution.delete_all import Cleared as DeleteResult
     from cluster_core.graph.evaluation.keyed_operations import (
         FindingOperation,
         MergeEdge,
         MergeNode,
         NodeKey,
     )
-    from cluster_core.graph.evaluation.keyed_operations import FindingOperation as KeyedOperation
     from cluster_core.graph.model.cid import cid_text, parse_cid
     from cluster_core.graph.model.entities import Edge, Vertex
     from cluster_core.graph.model.events import (
@@ -92,7 +90,6 @@ __all__ = [
     "CreateNode",
     "DeleteEdge",
     "DeleteNode",
-    "DeleteResult",
     "DistributionStats",
     "Edge",
     "EventType",
@@ -105,7 +102,6 @@ __all__ = [
     "ImportConfig",
     "Issue",
     "KeyConfig",
-    "KeyedOperation",
     "KeyedQuery",
     "KotobaCluster",
     "LimitConfig",
@@ -138,12 +134,6 @@ __all__ = [
     "parse_cid",
 ]
 
-_SYNONYMS: Final = {
-    "DeleteResult": "Cleared",
-    "KeyedOperation": "FindingOperation",
-}
-"""Standard names for classes that keep their older ``__name__``. Both names are the same class."""
-
 _HOMES: Final = (
     "cluster_core.common.config",
     "cluster_core.common.reports.status",
@@ -168,10 +158,9 @@ def __getattr__(name: str) -> Any:
     only speaks HTTP should not wait for it.
     """
     if name in __all__:
-        defined_as = _SYNONYMS.get(name, name)
         for home in _HOMES:
             module = import_module(home)
-            if defined_as in module.__all__:
-                value = globals()[name] = getattr(module, defined_as)
+            if name in module.__all__:
+                value = globals()[name] = getattr(module, name)
                 return value
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

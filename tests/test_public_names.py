@@ -11,27 +11,16 @@ import cluster_core
 import kotoba_server
 from tests.documents import ROOT
 
-SYNONYMS = {
-    "DeleteResult": "Cleared",
-    "KeyedOperation": "FindingOperation",
-}
-
 
 @pytest.mark.parametrize(
     "package", [cluster_core, kotoba_server], ids=lambda package: package.__name__
 )
 def test_public_names_are_exported(package: ModuleType) -> None:
     for name in package.__all__:
-        assert getattr(package, name).__name__ == SYNONYMS.get(name, name)
+        assert getattr(package, name).__name__ == name
     assert Path(package.__file__).with_name("py.typed").exists()
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         _ = package.Nothing
-
-
-@pytest.mark.parametrize(("standard", "old"), SYNONYMS.items())
-def test_a_standard_name_is_exported_beside_the_old_one(standard: str, old: str) -> None:
-    assert {standard, old} <= set(cluster_core.__all__)
-    assert getattr(cluster_core, standard) is getattr(cluster_core, old)
 
 
 def test_the_command_line_does_not_import_the_whole_server() -> None:
