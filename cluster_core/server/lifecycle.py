@@ -35,6 +35,7 @@ from cluster_core.common.reports.deployment import Setting
 from cluster_core.common.reports.usage import ClusterUsage
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.shielding import shielded
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
@@ -367,10 +368,9 @@ class Lifecycle:
         so no failed write survives in memory.
         """
         delay_ms = self.config.storage.reopen_after_ms
-        delay_ms_max = 10 * delay_ms
+        pause_ms = DoublingPause(delay_ms, 10 * delay_ms)
         while True:
-            await asyncio.sleep(delay_ms / 1000)
-            delay_ms = min(2 * delay_ms, delay_ms_max)
+            await asyncio.sleep(pause_ms.take() / 1000)
             if self._store.lacks_room():
                 continue
             await self._end_composition()

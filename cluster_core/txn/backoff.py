@@ -8,6 +8,7 @@ import asyncio
 from typing import Final
 
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.scheduler import lose_priority
 
 __all__ = ["PAUSE_S", "PAUSE_S_MAX", "Backoff"]
@@ -21,12 +22,12 @@ PAUSE_S_MAX: Final = 0.32
 class Backoff:
     """The backoff state of one operation. ``deadline`` is in event-loop time."""
 
-    __slots__ = ("_deadline", "_pause_s", "_random")
+    __slots__ = ("_deadline", "_pause", "_random")
 
     def __init__(self, random: Random, deadline: float) -> None:
         self._random = random
         self._deadline = deadline
-        self._pause_s = PAUSE_S
+        self._pause = DoublingPause(PAUSE_S, PAUSE_S_MAX)
 
     async def pause(self, released: asyncio.Future[None] | None) -> bool:
         """Wait for ``released`` if given, else for a random pause. Return False at the deadline."""
@@ -34,8 +35,7 @@ class Backoff:
         clock = asyncio.get_running_loop().time
         remaining = max(0.0, self._deadline - clock())
         if released is None:
-            await asyncio.sleep(min(self._random.uniform(0.5, 1.0) * self._pause_s, remaining))
-            self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
+            await asyncio.sleep(min(self._random.uniform(0.5, 1.0) * self._pause.take(), remaining))
         else:
             await asyncio.wait([released], timeout=remaining)
             # The future fails if leadership was lost, which the next attempt detects.

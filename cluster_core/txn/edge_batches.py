@@ -28,6 +28,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.deadlines import now, part_way, within
 from cluster_core.common.scheduling.pacer import paced_until
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import (
     EntityId,
@@ -114,7 +115,7 @@ class _Batch:
     retry_until: float
     may_postpone: bool
     paced_until: float
-    pause_s: float = RETRY_DELAY_S
+    pause: DoublingPause = field(default_factory=lambda: DoublingPause(RETRY_DELAY_S))
     leaderless: list[list[_Edge]] = field(default_factory=list)
     done: Bundled = field(default_factory=Bundled)
 
@@ -275,8 +276,7 @@ class Bundles:
             return
         if is_slow:
             self._edges_max = max(FEW_EDGES, len(edges) // SHRINK_FACTOR)
-        await asyncio.sleep(min(batch.pause_s, batch.retry_until - now()))
-        batch.pause_s *= 2
+        await asyncio.sleep(min(batch.pause.take(), batch.retry_until - now()))
 
     async def _without_leader(self, edges: list[_Edge], deadline: float) -> set[int]:
         """Return the partitions of ``edges`` for which no leader is found by ``deadline``."""

@@ -19,6 +19,7 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import Final, TextIO
 
+from cluster_core.common.scheduling.pauses import DoublingPause
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.dev_cluster import node_command, node_environment
 from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED, STOP_S_MAX
@@ -135,7 +136,7 @@ class _Child:
                 self._process.send_signal(number)
 
     async def _run_with_restarts(self, notify: Path) -> None:
-        pause_s = _PAUSE_S_MIN
+        pause = DoublingPause(_PAUSE_S_MIN, _PAUSE_S_MAX)
         while not self._stopped.is_set():
             began = time.monotonic()
             code = await self._run_once(notify)
@@ -144,14 +145,14 @@ class _Child:
             if code > 0 and not self._has_started:
                 raise CommandFailed(f"{self.name} cannot start, so none runs", exit_code=code)
             if time.monotonic() - began > _PAUSE_S_MAX:
-                pause_s = _PAUSE_S_MIN
+                pause.reset()
+            pause_s = pause.take()
             self.is_ready = False
             self.status = f"ended by signal {-code}" if code < 0 else f"ended with code {code}"
             log.error("%s %s, and is started again in %g s", self.name, self.status, pause_s)
             self._on_change()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._stopped.wait(), pause_s)
-            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
 
     async def _run_once(self, notify: Path) -> int:
         """Run the server and return its exit code.

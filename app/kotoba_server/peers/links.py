@@ -28,6 +28,7 @@ import httpx
 import msgspec
 
 from cluster_core.common.ports import Hello, Peer, Random, Receiver
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.supervision import Supervisor, report_failure
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
@@ -323,14 +324,14 @@ class PeerLink:
     # The outgoing stream
 
     async def _run(self) -> None:
-        delay = BACKOFF_S_MIN
+        pause = DoublingPause(BACKOFF_S_MIN, BACKOFF_S_MAX)
         while True:
             self._kick.clear()
             await self._attempt()
             if self._proven:
-                delay, self._proven = BACKOFF_S_MIN, False
-            await self._pause(delay * self._context.random.uniform(0.5, 1.0))
-            delay = min(2 * delay, BACKOFF_S_MAX)
+                pause.reset()
+                self._proven = False
+            await self._pause(pause.take() * self._context.random.uniform(0.5, 1.0))
 
     async def _attempt(self) -> None:
         """Run one connection from its hello until it ends for any reason."""

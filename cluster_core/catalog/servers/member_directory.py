@@ -27,6 +27,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import Hello, Peer, Protocols, Random, Transport
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.common.wire import UNREADABLE
@@ -269,12 +270,13 @@ class MemberDirectory:
 
     async def run(self) -> None:
         """Search for members that are not connected, until cancelled."""
-        pause_s, missed = ASK_EVERY_S, set[NodeId]()
+        pause, missed = DoublingPause(ASK_EVERY_S, ASK_EVERY_S_MAX), set[NodeId]()
         while True:
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(pause.take())
             others = {member.node_id for member in self.members} - {self.own}
             before, missed = missed, others.difference(self._heard)
-            pause_s = min(2 * pause_s, ASK_EVERY_S_MAX) if missed == before else ASK_EVERY_S
+            if missed != before:
+                pause.reset()
             if not missed:
                 continue
             present = sorted(others.intersection(self._heard))

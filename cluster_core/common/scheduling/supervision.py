@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cluster_core.common.reports.status import TaskStatus
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.errors import StorageDamaged
 
 __all__ = ["Supervisor", "is_crash", "report_failure", "spawn"]
@@ -115,7 +116,8 @@ async def _restart_on_crash(name: str, work: Work, history: _History, *, may_ret
     supervising = asyncio.current_task()
     assert supervising is not None
     _CURRENT.set(history)
-    backoff_s = BACKOFF_S_MIN
+    pause = DoublingPause(BACKOFF_S_MIN, BACKOFF_S_MAX)
+    pause.take()  # an earlier task of this name may be failing
     while True:
         error: BaseException | None = None
         try:
@@ -126,7 +128,9 @@ async def _restart_on_crash(name: str, work: Work, history: _History, *, may_ret
             error = raised
         if supervising.cancelling() or (error is None and may_return):
             return
-        backoff_s = min(2 * backoff_s, BACKOFF_S_MAX) if history.is_failing else BACKOFF_S_MIN
+        if not history.is_failing:
+            pause.reset()
+        backoff_s = pause.take()
         if not isinstance(error, StorageDamaged):
             history.add(error)
             how = "returned unexpectedly" if error is None else "crashed"

@@ -26,6 +26,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.scheduling.deadlines import now, within
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_responder import RoundRequest
 from cluster_core.coordinator.read.snapshot_runner import HOLD_S, PATIENCE_S, Outcome
@@ -92,7 +93,7 @@ class Delegator:
         self._avoided_until: dict[NodeId, float] = {}
         self._heard_at = 0.0
         """When the wait began, or the last round of the runner arrived."""
-        self._backoff_s = BACKOFF_S
+        self._backoff = DoublingPause(BACKOFF_S, BACKOFF_S_MAX)
         self._runner: NodeId | None = None
         """The server that the readers are waiting for."""
         self._announced: dict[NodeId, int] = {}
@@ -203,7 +204,7 @@ class Delegator:
         applied = dict(enumerate(grant.indexes, partitions.first))
         self._on_grant(grant.ticket, ReadPoint(grant.timestamp, applied))
         if peer == self._runner:
-            self._backoff_s = BACKOFF_S
+            self._backoff.reset()
             if grant.is_shared:
                 self._contended_at = now()
             self._wake()
@@ -211,8 +212,7 @@ class Delegator:
     def _give_up(self, runner: NodeId) -> None:
         self._forget(runner)
         self._router.host.snapshot_rounds.missed_grants += 1
-        self._avoided_until[runner] = within(self._backoff_s)
-        self._backoff_s = min(2 * self._backoff_s, BACKOFF_S_MAX)
+        self._avoided_until[runner] = within(self._backoff.take())
         self._wake()
 
     def _forget(self, peer: NodeId) -> None:

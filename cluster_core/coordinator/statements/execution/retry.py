@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.resources.tenants import Owner
 from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -226,7 +227,7 @@ class RetryLoop:
         self.activity: Final = activity
         self.deadline = deadline
         self.locks: Final = locks or WriteLocks(context, activity)
-        self._pause_s = PAUSE_S
+        self._pause = DoublingPause(PAUSE_S, PAUSE_S_MAX)
         self.cause: KotobaError | None = None
         """The error of the latest attempt that has conflicted."""
         self._is_in_doubt = False
@@ -336,8 +337,7 @@ class RetryLoop:
                 await self.locks.after_failure(store, self.deadline)
             if is_speculative or (self.locks.owner and self.locks.failures < ATTEMPTS_MAX):
                 return
-        await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
-        self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
+        await asyncio.sleep(self._context.random.uniform(0, self._pause.take()))
         if not self._context.router.may_try_again(self.deadline):
             raise self.conflict()
 
