@@ -281,22 +281,23 @@ def test_a_failed_edge_that_was_corrected_is_not_retried(s, others):
 
 
 @pytest.mark.parametrize(
-    ("people", "code"),
+    "change",
     [
-        ("id:ID,n:int\n1,1\n2,2\n3,3\n", 0),
-        ("Staff list\nid:ID,n:int\n1,1\n2,2\n3,3\n", 2),
-        ("id:ID,n:int\n1,1\n,\n2,2\n3,3\n", 2),
-        ("id:ID,n:int\n1,1\n2,NA\n3,3\n", 2),
+        "DROP TABLE passes",
+        "UPDATE facts SET value = '1' WHERE name = 'format'",
+        "INSERT INTO facts VALUES ('initial', 'begun')",
     ],
+    ids=["no passes", "another format", "unordered key claims"],
 )
-def test_an_earlier_release_is_resumed_only_if_it_read_the_same_rows(s, monkeypatch, people, code):
-    write(people=people)
+def test_a_state_that_cannot_be_resumed_is_refused_with_a_way_on(s, monkeypatch, change):
     assert interrupted(s, f"{FILES} --chunk 1 --connections 1", monkeypatch, after=1) == 1
     before = s.counts()
-    with closing(sqlite3.connect(STATE)) as state:
-        state.execute("DROP TABLE passes")
-    assert (s.load(FILES), s.counts()) == (code, before if code else (3, 2))
-    assert ("an earlier release" in s.said) == bool(code)
+    with closing(sqlite3.connect(STATE, autocommit=True)) as state:
+        state.execute(change)
+    assert (s.load(FILES), s.counts()) == (2, before)
+    assert "delete this file and add --update" in s.said
+    STATE.unlink()
+    assert (s.load(f"{FILES} --update --node-key Person=id"), s.counts()) == (0, (3, 2))
 
 
 def test_other_rows_with_the_same_labels_are_added(s):
@@ -310,20 +311,13 @@ def test_other_rows_with_the_same_labels_are_added(s):
     assert s.counts() == (4, 5)
 
 
-@pytest.mark.parametrize("is_old_state", [False, True])
 @pytest.mark.parametrize(
     "deletion",
     ["(n) DETACH DELETE n", "(n:Person) DETACH DELETE n", "()-[e:KNOWS]->() DELETE e"],
 )
-def test_deleted_files_are_imported_again(s, deletion, is_old_state):
+def test_deleted_files_are_imported_again(s, deletion):
     s.db.cypher("CREATE (:Other)-[:OTHER]->(:Other)")
     assert s.load(FILES) == 0
-    if is_old_state:
-        with closing(sqlite3.connect(STATE)) as state:
-            for table in ("witnesses", "passes", "retries", "admitted"):
-                state.execute(f"DROP TABLE {table}")
-        assert s.load(FILES) == 0
-        assert "nothing was left to do" in s.said
     s.db.cypher(f"MATCH {deletion}")
     assert s.load(FILES) == 0
     assert s.rows("MATCH (a)-[:KNOWS]->(b) RETURN a.id, b.id") == [("1", "2"), ("2", "3")]

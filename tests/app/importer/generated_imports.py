@@ -1,8 +1,7 @@
 """Generates imports, and prints the graph that each stores: ``generated_imports.py SEED COUNT``.
 
 It runs with the importer of any release, and needs no server. The files mix the names that may
-imply a role, and the commands include the workarounds for what 0.8.0 misread. No command is one
-that 0.8.0 completed with a wrong graph.
+imply a role, and some commands map columns by hand. The first line is the importer's location.
 """
 
 import json
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from cluster_core.errors import RequestError
 from cluster_core.graph.model.values import properties_from_json
+from kotoba_server import importer
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow
 from kotoba_server.importer.model.sources import BadSource
@@ -163,6 +163,7 @@ def stored(options):
 
 
 def main(seed, count):
+    print(importer.__file__)
     kinds = [graph_file] * 4 + [separate_tables] * 3 + [rows_of_both_kinds, given_header]
     with tempfile.TemporaryDirectory() as home:
         for number in range(count):

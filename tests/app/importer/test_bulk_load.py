@@ -173,8 +173,7 @@ def test_a_name_table_equals_a_dictionary() -> None:
 UNIQUE = [{"unique": True, "label": "A", "properties": key} for key in (["k"], ["k", "absent"])]
 
 
-@pytest.mark.parametrize("are_ordered", [True, False])
-def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path, are_ordered) -> None:
+def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path) -> None:
     chunks = [
         ([("a", "A", 1), ("b", "A", "1"), ("c", "B", 1), ("d", "A", None), ("e", "A", None)], []),
         ([("f", "A", 2), ("g", "A", 1.0)], [11]),
@@ -184,7 +183,7 @@ def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path, are_o
     ]
     with closing(Ledger(tmp_path / "state")) as ledger:
         load = BulkLoad(Mock(status=status_of(11)), ledger, Mock())
-        load._claims = KeyClaims(UNIQUE, are_ordered=are_ordered)
+        load._claims = KeyClaims(UNIQUE)
         file = ledger.files.open(b"nodes", "nodes", 10).file
         for is_repeated, (number, (cells, failed)) in product((False, True), enumerate(chunks)):
             rows: Any = [
@@ -197,10 +196,9 @@ def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path, are_o
             assert row_by_row.called == (is_repeated or bool(failed))
 
 
-def test_claims_follow_the_order_of_their_values_except_in_an_older_ledger() -> None:
+def test_claims_follow_the_order_of_their_values() -> None:
     claims = [KeyClaims(UNIQUE).of_row(["A"], {"k": key}) for key in range(50)]
     assert claims == sorted(claims)
-    assert KeyClaims(UNIQUE, are_ordered=False).of_row(["A"], {"k": 1}) == [unique_key(0, [1])]
 
 
 def test_import_ids_are_recorded_atomically(tmp_path: Path) -> None:

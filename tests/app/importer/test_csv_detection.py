@@ -168,8 +168,8 @@ def test_ndjson_may_be_utf16(tmp_path):
     assert read(tmp_path, content, "a.ndjson") == [{"a": "ë"}, {"a": 2}]
 
 
-async def test_identity_and_chunks_are_those_of_earlier_releases(tmp_path):
-    """They read a blank row as a node, so it counted toward a chunk."""
+async def test_identity_and_chunks_are_those_of_the_previous_release(tmp_path):
+    """Otherwise its imports could not be resumed. A blank row counts toward a chunk."""
     path = tmp_path / "a.csv"
     path.write_bytes(content := b"id,n\n1,a\n,\n\n2,b\n3,c\n")
     source = Source(path=path, kind="nodes", format="csv", detects_delimiter=True)

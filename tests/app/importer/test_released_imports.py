@@ -1,4 +1,4 @@
-"""Tests that each generated import that 0.8.0 completed still stores the same graph."""
+"""Tests that each generated import that the previous release completed stores the same graph."""
 
 import json
 import subprocess
@@ -10,25 +10,26 @@ import pytest
 
 from tests.documents import ROOT
 from tests.prerequisites import missing
-from tests.previous_release import COMMITS, CommitMissing, extract, python_path
+from tests.previous_release import PREVIOUS, CommitMissing, extract, python_path
 from tests.seeds import reported_seed
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(900)]
 
-RELEASE = "0.8.0"
 IMPORTS = 3_000
 
 
 def imports(source):
     program = Path(__file__).with_name("generated_imports.py")
     command = ["env", python_path(source), sys.executable, "-P", program]
-    output = subprocess.check_output([*command, str(reported_seed()), str(IMPORTS)])
-    return [json.loads(line) for line in output.splitlines()]
+    output = subprocess.check_output([*command, str(reported_seed()), str(IMPORTS)], text=True)
+    importer, *lines = output.splitlines()
+    assert Path(importer).is_relative_to(source), "another release ran"
+    return list(map(json.loads, lines))
 
 
 def test_an_import_that_succeeded_stores_the_same_graph(tmp_path):
     try:
-        released = extract(COMMITS[RELEASE], tmp_path)
+        released = extract(PREVIOUS, tmp_path)
     except CommitMissing as error:
         missing("git-history", str(error))
     pairs = list(zip(imports(released), imports(ROOT), strict=True))
@@ -37,4 +38,3 @@ def test_an_import_that_succeeded_stores_the_same_graph(tmp_path):
         assert new == old
     counts = Counter(old["kind"] for old, _ in completed)
     assert all(counts[old["kind"]] > 100 for old, _ in pairs)
-    assert any(old["graph"] is None and new["graph"] for old, new in pairs), "one release ran twice"

@@ -1,15 +1,12 @@
-"""Imports of JSON whose properties are inside a wrapper, which earlier releases completed."""
+"""Imports of JSON whose properties are inside a wrapper."""
 
 import json
 from typing import NamedTuple
 
-OLDER, NEWER, BOTH = ("0.7.0",), ("0.8.0",), ("0.7.0", "0.8.0")
 PAGE = {"page": 1}
 
 
 class Import(NamedTuple):
-    releases: tuple[str, ...]
-    """Those in which it succeeds."""
     files: dict[str, str]
     columns: list[str]
     properties: list[dict]
@@ -45,38 +42,31 @@ def graph_with(**properties):
 
 IGNORED = ["metadata=:IGNORE"]
 IMPORTS = {
-    "ignored metadata": Import(OLDER, wrapped("metadata"), IGNORED, graph_with()),
-    "of edges": Import(OLDER, node_link(edge={"metadata": PAGE}), IGNORED, graph_with()),
-    "of one file": Import(OLDER, wrapped("metadata"), ["g.json:metadata=:IGNORE"], graph_with()),
+    "ignored metadata": Import(wrapped("metadata"), IGNORED, graph_with()),
+    "of edges": Import(node_link(edge={"metadata": PAGE}), IGNORED, graph_with()),
+    "of one file": Import(wrapped("metadata"), ["g.json:metadata=:IGNORE"], graph_with()),
     "beside another mapping": Import(
-        OLDER, wrapped("metadata", n="7"), [*IGNORED, "n=size:int"], graph_with(size=7)
+        wrapped("metadata", n="7"), [*IGNORED, "n=size:int"], graph_with(size=7)
     ),
     "beside a foreign key": Import(
-        OLDER,
         wrapped("metadata", page="a"),
         IGNORED,
         graph_with(page="a"),
         ("--foreign-key=Chunk.page-[ON]->Chunk",),
     ),
     "in an update": Import(
-        OLDER, wrapped("metadata"), IGNORED, graph_with(), ("--update", "--node-key=Chunk=id")
+        wrapped("metadata"), IGNORED, graph_with(), ("--update", "--node-key=Chunk=id")
     ),
-    "ignored properties": Import(BOTH, wrapped("properties"), ["properties=:IGNORE"], graph_with()),
-    "a key of metadata": Import(NEWER, wrapped("metadata"), ["page=p"], graph_with(p=1)),
-    "a key of metadata that is also a plain column": Import(
-        NEWER,
-        node_link({"metadata": PAGE}, {"metadata": "text"}),
-        [*IGNORED, "page=p"],
-        graph_with(),
-    ),
+    "ignored properties": Import(wrapped("properties"), ["properties=:IGNORE"], graph_with()),
+    "a key of metadata": Import(wrapped("metadata"), ["page=p"], graph_with(p=1)),
     "renamed metadata that is no object": Import(
-        BOTH, node_link(*[{"metadata": "7"}] * 3), ["metadata=n:int"], graph_with(n=7)
+        node_link(*[{"metadata": "7"}] * 3), ["metadata=n:int"], graph_with(n=7)
     ),
     "data inside data": Import(
-        BOTH, node_link(*[{"data": PAGE | {"data": 2}}] * 3), ["data=:IGNORE"], graph_with(page=1)
+        node_link(*[{"data": PAGE | {"data": 2}}] * 3), ["data=:IGNORE"], graph_with(page=1)
     ),
     "the envelope of a dump": Import(
-        OLDER, dump(), ["data=:IGNORE", "type=kind"], [{"kind": 2300, "key": "a"}]
+        dump(), ["data=:IGNORE", "type=kind"], [{"kind": 2300, "key": "a"}]
     ),
-    "data inside a dump": Import(NEWER, dump(data=2), ["data=:IGNORE"], [{"_key": "a"}]),
+    "data inside a dump": Import(dump(data=2), ["data=:IGNORE"], [{"_key": "a"}]),
 }

@@ -57,7 +57,7 @@ class Ledger:
     @property
     def cluster_id(self) -> str | None:
         """The ``graph_id`` of the target, which for ``neo4j`` is its cluster's id."""
-        return self._db.fact("cluster") or None  # Earlier releases stored "" for a forming cluster.
+        return self._db.fact("cluster")
 
     def bind(self, cluster_id: str) -> None:
         """Bind the ledger to a cluster. Raises LedgerFailed if it belongs to another."""
@@ -150,11 +150,6 @@ class Ledger:
         self._db.set_fact("initial", "begun")
         self._db.set_fact("key_claims", "ordered")
         self._db.commit()
-
-    @property
-    def has_ordered_claims(self) -> bool:
-        """False for a bulk load that 0.7.0 or earlier began (``loading/key_claims.py``)."""
-        return self._db.fact("key_claims") == "ordered"
 
     def finish_bulk_load(self) -> None:
         self._db.set_fact("initial", "done")

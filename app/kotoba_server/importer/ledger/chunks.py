@@ -102,17 +102,11 @@ class Chunks:
         )
 
     def witnesses(self, file: int) -> list[bytes]:
-        """Return a sample of the entities that the file wrote. State files of earlier releases
-        know only the nodes with an ID.
-        """
-        for table in ("witnesses", "nodes"):
-            found = self._db.execute(
-                f"SELECT digest FROM {table} WHERE file = ? AND digest IS NOT NULL LIMIT ?",
-                (file, _WITNESSES_MAX),
-            )
-            if digests := [digest for (digest,) in found]:
-                return digests
-        return []
+        """Return a sample of the entities that the file wrote."""
+        found = self._db.execute(
+            "SELECT digest FROM witnesses WHERE file = ? LIMIT ?", (file, _WITNESSES_MAX)
+        )
+        return [digest for (digest,) in found]
 
     def error_count(self) -> int:
         count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]

@@ -15,8 +15,6 @@ __all__ = ["FileProgress", "FileRecord", "Files"]
 
 _EARLIER_PASSES: Final = -1
 """The number of a chunk that holds the counts of a reopened file's earlier passes."""
-_ALL_LINES: Final = 1 << 62
-"""The last line of a file that was finished before last lines were recorded."""
 
 
 class FileProgress(NamedTuple):
@@ -70,9 +68,9 @@ class Files:
         if made.rowcount:
             self._db.execute("INSERT INTO passes (file) VALUES (?)", (made.lastrowid,))
         file, chunk_rows, done, *progress = self._db.execute(
-            "SELECT file, chunk_rows, done, coalesce(pass, 0), coalesce(last_line, 0), "
+            "SELECT file, chunk_rows, done, pass, coalesce(last_line, 0), "
             "coalesce((SELECT written FROM chunks WHERE file = files.file AND chunk = ?), 0) "
-            "FROM files LEFT JOIN passes USING (file) WHERE identity = ?",
+            "FROM files JOIN passes USING (file) WHERE identity = ?",
             (_EARLIER_PASSES, identity),
         ).fetchone()
         self._db.commit()
@@ -98,8 +96,8 @@ class Files:
     def _reopen(self, identity: bytes, may_retry: bool) -> None:
         """Begin another pass over a finished file, if it has new rows or edges to retry."""
         found = self._db.execute(
-            "SELECT file FROM files LEFT JOIN passes USING (file) WHERE identity = ? "
-            "AND (appended OR coalesce(node_passes, 0) < ? AND EXISTS "
+            "SELECT file FROM files JOIN passes USING (file) WHERE identity = ? "
+            "AND (appended OR node_passes < ? AND EXISTS "
             "(SELECT 1 FROM errors WHERE file = files.file AND code = 'unknown_key'))",
             (identity, self._node_passes if may_retry else 0),
         ).fetchone()
@@ -116,18 +114,13 @@ class Files:
             "INSERT INTO chunks VALUES (?, ?, ?, ?)",
             (file, _EARLIER_PASSES, counts.rows - retries, counts.written),
         )
-        self._db.execute(
-            "INSERT INTO passes (file, pass, last_line) VALUES (?, 1, ?) "
-            "ON CONFLICT (file) DO UPDATE SET pass = pass + 1, appended = 0",
-            (file, _ALL_LINES),
-        )
+        self._db.execute("UPDATE passes SET pass = pass + 1, appended = 0 WHERE file = ?", found)
         self._db.execute("UPDATE files SET done = 0 WHERE file = ?", found)
 
     def finish(self, file: int, size: int, last_line: int, *, wrote_nodes: bool) -> None:
         if wrote_nodes:
             self._db.set_fact("node_passes", str(self._node_passes + 1))
         self._db.execute("UPDATE files SET done = 1 WHERE file = ?", (file,))
-        self._db.execute("INSERT OR IGNORE INTO passes (file) VALUES (?)", (file,))
         self._db.execute(
             "UPDATE passes SET size = ?, last_line = ?, node_passes = ? WHERE file = ?",
             (size, last_line, self._node_passes, file),
@@ -158,21 +151,12 @@ class Files:
     def records(self) -> list[FileRecord]:
         found = self._db.execute(
             "SELECT file, identity, name, done, size, coalesce(last_line, 0) "
-            "FROM files LEFT JOIN passes USING (file) ORDER BY file"
+            "FROM files JOIN passes USING (file) ORDER BY file"
         )
         return list(map(FileRecord._make, found))
 
     def has_unfinished(self) -> bool:
         return self._db.execute("SELECT 1 FROM files WHERE done = 0").fetchone() is not None
-
-    def is_unfinished_legacy(self, identity: bytes) -> bool:
-        """Return whether a release without layout detection began this file and did not end it."""
-        found = self._db.execute(
-            "SELECT 1 FROM files WHERE identity = ? AND NOT done "
-            "AND file NOT IN (SELECT file FROM passes)",
-            (identity,),
-        )
-        return found.fetchone() is not None
 
     def check_order(self, identities: Sequence[bytes]) -> None:
         """Raise LedgerFailed if a new file would be imported before an unfinished one resumes.
@@ -187,8 +171,7 @@ class Files:
             if identity == unfinished:
                 return
             known = self._db.execute(
-                "SELECT 1 FROM files LEFT JOIN passes USING (file) "
-                "WHERE identity = ? AND NOT coalesce(appended, 0)",
+                "SELECT 1 FROM files JOIN passes USING (file) WHERE identity = ? AND NOT appended",
                 (identity,),
             )
             if known.fetchone() is None:

@@ -1,7 +1,4 @@
-"""The SQLite file of the ledger: its schema, its transaction, and a table of named facts.
-
-Tables are only ever added, so older state files open as they are.
-"""
+"""The SQLite file of the ledger: its schema, its transaction, and a table of named facts."""
 
 import secrets
 import sqlite3
@@ -85,9 +82,23 @@ class StateFile:
             raise LedgerFailed(f"{path}: {why}") from None
         if self.fact("format") is None:
             self._begin()
-        if self.fact("format") != _FORMAT:
-            raise LedgerFailed(f"{path}: written by another version of kotoba")
+        if not self._is_resumable():
+            raise LedgerFailed(
+                f"{path}: another release of kotoba began this import, and this one cannot resume "
+                "it. Finish it with that release, or delete this file and add --update to merge "
+                "the files into the graph. An unfinished bulk load must first be given up, with "
+                "kotoba restore --give-up"
+            )
         self.commit()
+
+    def _is_resumable(self) -> bool:
+        """Test for what this release records. Without it, rows could be repeated or lost."""
+        unknown = self.execute("SELECT 1 FROM files WHERE file NOT IN (SELECT file FROM passes)")
+        return (
+            self.fact("format") == _FORMAT
+            and unknown.fetchone() is None
+            and (not self.is_bulk_load or self.fact("key_claims") == "ordered")
+        )
 
     def execute(self, statement: str, parameters: Sequence[object] = ()) -> sqlite3.Cursor:
         try:

@@ -160,7 +160,7 @@ class BulkLoad:
         require_done(status)
         self._as_of = parse_timestamp(status["as_of"])
         indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
-        self._claims = KeyClaims(indexes, are_ordered=self._ledger.has_ordered_claims)
+        self._claims = KeyClaims(indexes)
 
     async def load(self, loader: Loader, inputs: Sequence[Identified]) -> list[FileReport]:
         """Load the files, and return when the cluster has verified and cached them.

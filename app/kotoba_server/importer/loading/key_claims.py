@@ -19,13 +19,9 @@ _HASH_BYTES: Final = 16
 
 
 class KeyClaims:
-    """Derives identities for the unique ones among the ``indexes`` of ``GET /v1/indexes``.
+    """Derives identities for the unique ones among the ``indexes`` of ``GET /v1/indexes``."""
 
-    Without ``are_ordered`` they are plain hashes, as in a load that 0.7.0 or earlier began.
-    """
-
-    def __init__(self, indexes: Iterable[dict[str, Any]] = (), *, are_ordered: bool = True) -> None:
-        self._are_ordered = are_ordered
+    def __init__(self, indexes: Iterable[dict[str, Any]] = ()) -> None:
         self._indexes: list[tuple[int, str, list[str]]] = [
             (number, index["label"], index["properties"])
             for number, index in enumerate(indexes)
@@ -61,8 +57,6 @@ class KeyClaims:
 
     def _identities(self, index: int, columns: list[list[Value]]) -> list[bytes | None]:
         keys = keys_in_index(index, columns)
-        if not self._are_ordered:
-            return keys
         prefix = index.to_bytes(2)
         return [
             key and prefix + order_key(value)[:_SORT_BYTES] + key[-_HASH_BYTES:]

@@ -30,7 +30,6 @@ from kotoba_server.importer.ledger import Counts, FileProgress, Ledger, RowError
 from kotoba_server.importer.loading.create_operations import Creations
 from kotoba_server.importer.model.rows import ColumnBatch, Key, NodeRow, Row, Rows
 from kotoba_server.importer.planning.derived import Identified, Input, chunks_of, file_of
-from kotoba_server.importer.resume.legacy_resume import require_same_rows
 
 __all__ = [
     "CHUNK_ROWS",
@@ -239,8 +238,6 @@ class Loader:
         source = one.input
         _require_unchanged(one)
         chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
-        if self._update is None and self._ledger.files.is_unfinished_legacy(one.identity):
-            require_same_rows(file_of(source))
         name = str(file_of(source).path)
         progress = self._ledger.files.open(one.identity, name, chunk_rows, retries=retries)
         self._numbers[id(source)] = progress.file

@@ -6,7 +6,6 @@ base name, or a glob. ``COLUMN`` is the whole field, the name before its type, o
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
@@ -95,11 +94,6 @@ def _with_kept_wrappers(sources: Sequence[Source], mappings: Sequence[_Mapping])
     try:
         _require_matches(mappings, usual)
     except BadSource:
-        # As in 0.8.0, keys inside a mapped `metadata` match if that is also a plain column.
-        if (lifted := keeping("properties")) != usual:
-            with suppress(BadSource):
-                _require_matches(mappings, lifted)
-                return usual
         ignored = {one.column for one in mappings if parse_column(one.spec).role == "ignore"}
         whole = keeping("metadata", "properties", "labels", *ignored & {"data", "attributes"})
         if whole == usual:

@@ -16,7 +16,7 @@ def properties_of(folder, files, *columns):
 
 
 @pytest.mark.parametrize("name", IMPORTS)
-def test_an_import_of_an_earlier_release_keeps_its_result(tmp_path, name):
+def test_a_mapping_applies_to_a_wrapper_or_to_its_keys(tmp_path, name):
     case = IMPORTS[name]
     assert properties_of(tmp_path, case.files, *case.columns) == case.properties
 

@@ -56,7 +56,7 @@ class Layout:
     """The number of lines before the first row."""
     skipped_count: int
     """The number of first records that are a commented header, or give the units of the columns.
-    They count in the size of a chunk, so an import that stored them can be resumed."""
+    They count in the size of a chunk."""
     comment: str
     trims: bool
     rejoins: bool
