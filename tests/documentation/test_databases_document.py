@@ -41,9 +41,9 @@ def test_an_import_is_repeated_in_each_database_and_in_a_new_one_of_the_same_nam
     with Shell(tmp_path, ports_for(8080), partition_count=4) as shell:
         play(session_of(DOCUMENT)[:1], shell)
         assert "not_found" in shell.run("kotoba -d shop import --nodes Person=people.csv")
-        warned = shell.do(load)  # it succeeds, as before there were databases
-        assert "warning: there is no database shop; importing into neo4j" in warned
-        assert "kotoba databases create shop" in warned
+        assert "not_found" in shell.run(load)
+        assert count_in(shell, "neo4j") == 0
+        shell.do(load.removesuffix(" --database shop"))
         for _ in range(2):
             shell.do("kotoba databases create shop")
             assert "another cluster or database" in shell.do(load)

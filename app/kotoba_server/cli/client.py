@@ -27,7 +27,7 @@ from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.client_settings import CLIENT_VARIABLES, PREFIX, nearest_variable
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.connect import connect, connect_folder
-from kotoba_server.connection.database import use_database, use_options
+from kotoba_server.connection.database import use_options
 
 __all__ = ["client_app"]
 
@@ -136,9 +136,6 @@ def _client(
     elif set(context.help_option_names).isdisjoint(context.meta["arguments"]):
         may_create = command in ("cypher", "import")
         context.obj = context.with_resource(connect_folder(context.params, may_create=may_create))
-    if database and command == "import":
-        names = [argument.partition("=")[0] for argument in context.meta["arguments"]]
-        use_database(database[0].lower(), is_optional="--database" in names[names.index(command) :])
 
 
 def _warn_of_mistyped_variables() -> None:

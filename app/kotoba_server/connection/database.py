@@ -7,13 +7,12 @@ Without them it would act on ``neo4j`` of the local cluster.
 import re
 import shlex
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 __all__ = [
     "addressed",
     "cluster_program",
     "database",
-    "is_database_optional",
     "program",
     "use_database",
     "use_options",
@@ -26,28 +25,17 @@ _SUGGESTION: Final = re.compile(
 )
 """Messages suggest the other forms of ``standby`` for the other cluster."""
 
-
-class _Choice(NamedTuple):
-    name: str | None
-    is_optional: bool
-
-
-_current = [_Choice(None, is_optional=False)]
+_current: list[str | None] = [None]
 _options: dict[str, str] = {}
 
 
-def use_database(name: str | None, *, is_optional: bool = False) -> None:
+def use_database(name: str | None) -> None:
     """Set the database of all later requests. None means the routes without a prefix."""
-    _current[0] = _Choice(name, is_optional)
+    _current[0] = name
 
 
 def database() -> str | None:
-    return _current[0].name
-
-
-def is_database_optional() -> bool:
-    """True for ``kotoba import --database``, neo4j-admin's option, which used to be ignored."""
-    return _current[0].is_optional
+    return _current[0]
 
 
 def use_options(options: Mapping[str, str]) -> None:

@@ -18,12 +18,6 @@ import orjson
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import (
-    cluster_program,
-    database,
-    is_database_optional,
-    use_database,
-)
 from kotoba_server.importer.ledger import Ledger, LedgerFailed
 from kotoba_server.importer.loading.bulk_load import BulkLoad
 from kotoba_server.importer.loading.disk_space import warning_for_files
@@ -147,24 +141,8 @@ async def target_of(url: str, options: ImportOptions) -> AsyncIterator[tuple[Api
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
-            if is_database_optional():
-                await _fall_back_to_only_database(api, meter)
             await api.wait_for_cluster()
             yield api, meter
-
-
-async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
-    """Ignore ``--database`` as earlier releases did, if the cluster has none but ``neo4j``."""
-    answer = (await api.request("GET", "/v1/databases", accept=(404,))).json()
-    if "databases" not in answer or [entry["name"] for entry in answer["databases"]] == ["neo4j"]:
-        aliases = [name for db in answer.get("databases", ()) for name in db.get("aliases", ())]
-        if database() not in ("neo4j", *aliases):
-            meter.note(
-                f"warning: there is no database {database()}; importing into neo4j, the only one. "
-                "For a separate graph, first run: "
-                f"{cluster_program()} databases create {database()}"
-            )
-        use_database(None)
 
 
 async def load(
