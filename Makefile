@@ -275,7 +275,7 @@ oracle: $(READY) $(CLIENTS_READY)
 regressions: $(READY) $(CLIENTS_READY)
 	@$(BIN)/python -m pytest -q tests/app/protocols/test_released_behaviour.py tests/process/test_mixed_backups.py \
 		tests/process/test_mixed_clients.py tests/process/test_mixed_commands.py \
-		tests/clients/python/test_released_loads.py tests/app/importer/test_released_imports.py
+		tests/app/importer/test_released_imports.py
 	@$(SEEDED) -m tests.oracle.pinned --seed $(FIRST) --count 400
 	@$(SEEDED) -m tests.oracle.regressions --seed $(FIRST)
 

@@ -108,11 +108,10 @@ def batches_of(
     *,
     ends: Sequence[End] = (),
     key: Sequence[str] | None = None,
-    size: int | None = None,
 ) -> Iterator[Batch]:
     """Yield the rows in ``order``. With a ``key``, they are upserts: only one may have each key."""
     frame, order = (frame, range(len(frame))) if order is None else (frame.take(order), order)
-    size, first_rows = size or _rows_per_batch(frame), dict[Hashable, int]()
+    size, first_rows = _rows_per_batch(frame), dict[Hashable, int]()
     for start in range(0, len(frame), size):
         positions, columns = order[start : start + size], frame.columns(start, start + size)
         reasons: dict[int, str] = {}

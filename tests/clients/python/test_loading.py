@@ -99,20 +99,15 @@ def test_other_data_is_refused(db, label, data) -> None:
         db.load_nodes(data, label)
 
 
-KEY_PREFIXES = pytest.mark.parametrize("prefix", ["", loading.OWN_KEY_PREFIX])
-
-
-@KEY_PREFIXES
-def test_a_batch_that_the_server_has_refused_is_not_written_twice(db, label, prefix) -> None:
+def test_a_batch_that_the_server_has_refused_is_not_written_twice(db, label) -> None:
     rows = [{"x": 1}, {"x": {"nested": 1}}, {"x": 2}]
     for _ in range(2):
-        assert list(failures(db.load_nodes, rows, label, idempotency_key=prefix + label)) == [1]
+        assert list(failures(db.load_nodes, rows, label, idempotency_key=label)) == [1]
     assert db.find_nodes(label).count() == 2
 
 
-@KEY_PREFIXES
 @pytest.mark.parametrize("text", ["", "x" * 400], ids=["whole ranges", "split ranges"])
-def test_a_row_that_fails_only_once_repeats_no_other(db, label, prefix, text, monkeypatch) -> None:
+def test_a_row_that_fails_only_once_repeats_no_other(db, label, text, monkeypatch) -> None:
     monkeypatch.setattr(row_batches, "BATCH_ROWS", 12)
     monkeypatch.setattr(batch_writes, "OPERATIONS_MAX", 4)
     monkeypatch.setattr(batch_writes, "BATCH_BYTES", 1200)
@@ -120,9 +115,9 @@ def test_a_row_that_fails_only_once_repeats_no_other(db, label, prefix, text, mo
         name = f"{label}_{bad}"
         rows = [{"id": number, "no\nstatement": text} for number in range(12)]
         faulty = [row | {"id": object()} if row["id"] == bad else row for row in rows]
-        assert list(failures(db.load_nodes, faulty, name, idempotency_key=prefix + name)) == [bad]
+        assert list(failures(db.load_nodes, faulty, name, idempotency_key=name)) == [bad]
         with suppress(IdempotencyKeyReused):
-            db.load_nodes(rows, name, idempotency_key=prefix + name)
+            db.load_nodes(rows, name, idempotency_key=name)
         stored = [node["id"] for node in db.find_nodes(name)]
         assert sorted(number for number in stored if number != bad) == [
             number for number in range(12) if number != bad

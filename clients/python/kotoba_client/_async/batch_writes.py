@@ -23,7 +23,7 @@ from kotoba_client.row_batches import Batch
 from kotoba_client.row_operations import EdgeRows, NodeRows
 from kotoba_client.values import to_json
 
-__all__ = ["OPERATIONS_MAX", "REQUESTS_IN_FLIGHT", "AsyncBatchWriter"]
+__all__ = ["AsyncBatchWriter"]
 
 OPERATIONS_MAX: Final = 1_000
 REQUESTS_IN_FLIGHT: Final = 4
@@ -61,11 +61,6 @@ class AsyncBatchWriter:
         except ProblemError as error:
             failure = error
         await self._as_operations(batch, failure)
-
-    async def write_operations(self, batch: Batch) -> None:
-        """Write a batch for which no statement is ever tried."""
-        self.result.failures += batch.failures
-        await self._send_ranges(self._ranges(batch))
 
     async def _as_statement(self, batch: Batch) -> bool:
         """Return False if the batch has no such form."""

@@ -3,10 +3,6 @@
 A batch of creations covers a fixed range of rows, and its idempotency key is that of the load plus
 the start of that range. So a repeated load replays a batch or is refused, and never writes a row
 twice.
-
-Clients of 0.8.0 send the same ranges in another form: as operations, in the order of the frame. A
-key that this client did not make may be that of such a load, so its load is sent in that form too.
-Either client can then finish what the other began.
 """
 
 from collections import defaultdict
@@ -16,7 +12,7 @@ from hashlib import sha256
 from time import monotonic
 from typing import Any, Final, Protocol
 
-from kotoba_client._async.batch_writes import OPERATIONS_MAX, REQUESTS_IN_FLIGHT, AsyncBatchWriter
+from kotoba_client._async.batch_writes import AsyncBatchWriter
 from kotoba_client._async.connection import AsyncConnection
 from kotoba_client._async.world import sleep
 from kotoba_client.array_values import Frame
@@ -32,7 +28,6 @@ __all__ = ["ensure_unique_index", "find_ends", "load"]
 
 LOOKUP_KEYS: Final = 1_000
 POLL_S: Final = 0.1
-OWN_KEY_PREFIX: Final = "kotoba-columns-"
 
 
 class _Client(Protocol):
@@ -59,21 +54,16 @@ async def load(
 
     One batch is written at a time. Concurrent statements would wait for each other's locks.
     """
-    load_key = idempotency_key or f"{OWN_KEY_PREFIX}{new_key()}"
+    load_key = idempotency_key or new_key()
     prefix = sha256(load_key.encode()).hexdigest()[:32]
     writer = AsyncBatchWriter(connection, rows, prefix, timeout_s)
-    if rows.is_upsert or load_key.startswith(OWN_KEY_PREFIX):
-        # A batch of edges with the same sources reads fewer nodes.
-        order = by_column(frame, ends[0].column) if ends and len(frame) else None
-        batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
-        write = writer.write
-    else:
-        batches = batches_of(frame, ends=ends, size=OPERATIONS_MAX * REQUESTS_IN_FLIGHT)
-        write = writer.write_operations
+    # A batch of edges with the same sources reads fewer nodes.
+    order = by_column(frame, ends[0].column) if ends and len(frame) else None
+    batches = batches_of(frame, order, ends=ends, key=key if rows.is_upsert else None)
     result = writer.result
     try:
         for batch in batches:
-            await write(batch)
+            await writer.write(batch)
             report(result.created + result.updated + len(result.failures))
     except IdempotencyKeyReused:
         raise

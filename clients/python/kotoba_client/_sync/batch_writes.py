@@ -25,7 +25,7 @@ from kotoba_client.row_batches import Batch
 from kotoba_client.row_operations import EdgeRows, NodeRows
 from kotoba_client.values import to_json
 
-__all__ = ["OPERATIONS_MAX", "REQUESTS_IN_FLIGHT", "BatchWriter"]
+__all__ = ["BatchWriter"]
 
 OPERATIONS_MAX: Final = 1_000
 REQUESTS_IN_FLIGHT: Final = 4
@@ -63,11 +63,6 @@ class BatchWriter:
         except ProblemError as error:
             failure = error
         self._as_operations(batch, failure)
-
-    def write_operations(self, batch: Batch) -> None:
-        """Write a batch for which no statement is ever tried."""
-        self.result.failures += batch.failures
-        self._send_ranges(self._ranges(batch))
 
     def _as_statement(self, batch: Batch) -> bool:
         """Return False if the batch has no such form."""
