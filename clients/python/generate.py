@@ -42,9 +42,6 @@ SPECIAL: Final = {
 }
 """Schemas that need custom decoding, each with its Python type and decoder function."""
 
-DEFAULTS: Final = {("Backup", "progress"): 0.0}
-"""Fields that a release has published as required, although earlier servers omit them."""
-
 SIMPLE: Final = {"string": "str", "integer": "int", "number": "float", "boolean": "bool"}
 
 HEAD: Final = '''
@@ -150,8 +147,7 @@ def struct(name: str, schema: Schema) -> str:
     lines = [f"class {name}({bases}, frozen=True, kw_only=True, omit_defaults=True):"]
     lines += documentation(schema.get("description"))
     for field, part in schema["properties"].items():
-        default = f" = {DEFAULTS[name, field]!r}" if (name, field) in DEFAULTS else ""
-        lines.append(f"    {field}: {type_of(part, optional=field not in required)}{default}")
+        lines.append(f"    {field}: {type_of(part, optional=field not in required)}")
         lines += documentation(description_of(part))
     restored = {
         field: SPECIAL[special][1]

@@ -116,7 +116,7 @@ class Api:
             status = answer.json()
             if status["cluster_id"]:
                 return None
-            if (status.get("storage") or {}).get("state") == "full":
+            if status["storage"]["state"] == "full":
                 return f"the disk of {status['node_id']} is full"
             return "the cluster is still forming"
 

@@ -237,7 +237,7 @@ class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
     bytes: int
     detail: str | None
     """Why the backup is waiting or has failed."""
-    progress: float = 0.0
+    progress: float
     """The estimated fraction that is copied, from 0 to 1."""
 
 

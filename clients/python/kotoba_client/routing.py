@@ -108,9 +108,8 @@ class Cluster:
         """Update this view from a ``GET /v1/status`` response."""
         self.id = status["cluster_id"] or ""
         self.partition_count = status["partitions"]["partition_count"]
-        if status.get("cypher_timeout_ms"):  # earlier releases do not report it
-            self.statement_s = status["cypher_timeout_ms"] / 1000
-            self.statement_s_max = status["cypher_timeout_ms_max"] / 1000
+        self.statement_s = status["cypher_timeout_ms"] / 1000
+        self.statement_s_max = status["cypher_timeout_ms_max"] / 1000
         for member in status["membership"]["nodes"]:
             self.name(member["address"])
 

@@ -154,7 +154,7 @@ def test_waiting_for_a_backup_continues_without_a_leader(kotoba: Kotoba) -> None
     no_leader = {"type": "/", "title": "", "status": 503, "detail": "soon", "code": "no_leader"}
     answers = [respx.MockResponse(503, json=no_leader), respx.MockResponse(json={"jobs": [job()]})]
     respx.get(BACKUPS).side_effect = answers
-    respx.get(path="/v1/databases").respond(404, json={"code": "not_found", "detail": "old"})
+    respx.get(path="/v1/databases").respond(403, json={"code": "forbidden", "detail": "no"})
     code, said = kotoba("backup", "/var/backups")
     assert (code, "1,000 rows, 87.9 KiB, in /var/backups" in said) == (0, True), said
 
@@ -170,14 +170,10 @@ def test_a_backup_that_fails_says_why(kotoba: Kotoba) -> None:
 
 
 @respx.mock
-@pytest.mark.parametrize("server", ["current", "older"])
-def test_a_running_backup_shows_the_time_left(kotoba: Kotoba, server: str, monkeypatch) -> None:
+def test_a_running_backup_shows_the_time_left(kotoba: Kotoba, monkeypatch) -> None:
     monkeypatch.setattr("kotoba_server.importer.progress._LINE_EVERY_S", 0)
     monkeypatch.setattr("kotoba_server.cli.commands.backup.LOOK_EVERY_S", 0)
     running = job(state="copying", ended_at=None, partitions_done=0, progress=0.01)
-    if server == "older":
-        running["backups"][0]["partitions_done"] = 1
-        del running["backups"][0]["progress"]
     respx.post(BACKUPS).respond(202, json=running)
     answers = [respx.MockResponse(json={"jobs": [state]}) for state in (running, job())]
     respx.get(BACKUPS).side_effect = answers

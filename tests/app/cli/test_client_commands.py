@@ -22,6 +22,10 @@ STATUS: dict[str, Any] = {
     "version": "0.1.0",
     "leader": "node2",
     "term": 3,
+    "mode": "open",
+    "cautions": [],
+    "cypher_timeout_ms": 60_000,
+    "cypher_timeout_ms_max": 3_600_000,
     "membership": {
         "nodes": [
             {
@@ -134,9 +138,9 @@ def test_detailed_status_adds_disk_and_memory_to_the_default_output(
 
 
 @respx.mock
-@pytest.mark.parametrize(("status", "reason"), [(403, "it is closed"), (404, "0.9.0 or later")])
+@pytest.mark.parametrize("status", [403, 503])
 def test_detailed_status_says_why_it_has_no_details(
-    status: int, reason: str, capsys: pytest.CaptureFixture[str]
+    status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     respx.get(f"{URL}/v1/status").respond(json=STATUS)
     respx.get(f"{URL}/v1/health").respond(503, json=HEALTH)
@@ -144,7 +148,7 @@ def test_detailed_status_says_why_it_has_no_details(
     assert kotoba("status", "--detail") == 0
     output = capsys.readouterr()
     assert "5.0 GiB free" in output.out
-    assert reason in output.err
+    assert "it is closed" in output.err
 
 
 def test_rows_print_as_a_property_table_with_full_cids() -> None:

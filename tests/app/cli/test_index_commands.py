@@ -24,6 +24,10 @@ def index(state: str, done: int = 0) -> dict[str, Any]:
         "unique": False,
         "properties": ["name"],
         "twins": [],
+        "kind": "range",
+        "for_relationships": False,
+        "population_percent": 0.0,
+        "violation": None,
     }
 
 

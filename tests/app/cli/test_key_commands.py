@@ -21,6 +21,7 @@ KEY: dict[str, Any] = {
     "role": "writer",
     "created_at": "2026-11-24T07:45:34.513Z",
     "expires_at": None,
+    "databases": None,
 }
 
 

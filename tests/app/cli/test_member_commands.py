@@ -22,6 +22,7 @@ AT_REST: dict[str, Any] = {
     "stranded": 0,
 }
 MOVE = {
+    "database": "neo4j",
     "partition": 1,
     "sources": ["node1"],
     "targets": ["node4"],

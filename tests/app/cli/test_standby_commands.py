@@ -7,7 +7,7 @@ from kotoba_server.cli.commands import standby
 def test_the_command_for_an_ended_policy_is_printed_intact(monkeypatch, capsys):
     command = policy_command("shop", "[red] :smile: sessions" * 9, 1_000)
     status = dict.fromkeys(("source", "cluster", "unplanned", "problem"))
-    status |= {"state": "open", "expiry_commands": [command]}
+    status |= {"state": "open", "databases": [], "expiry_commands": [command]}
     monkeypatch.setattr(standby, "request", lambda *_: status)
     standby.show("", as_json=False)
     assert command.removeprefix("kotoba") in capsys.readouterr().out

@@ -196,6 +196,11 @@ class FakeNode:
             "cluster_id": self.cluster_id,
             "membership": {"nodes": nodes},
             "partitions": partitions,
+            "storage": {"state": "ok", "disk_free_bytes": 1 << 40},
+            "cypher_timeout_ms": 30_000,
+            "cypher_timeout_ms_max": 30_000,
+            "batch_operations_max": 1_000,
+            "body_bytes_max": 16 << 20,
         }
 
     def _handler(self) -> type[BaseHTTPRequestHandler]:

@@ -10,7 +10,6 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from cluster_core.graph.indexes.unique import unique_key
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.column_pages import decode_columns, is_column_page
 from cluster_core.jobs.archive.segments import decode_firsts
@@ -66,8 +65,8 @@ FILES = {
 }
 
 
-def status_of(cluster_version: int, body_bytes_max: int = 16 << 20) -> dict[str, Any]:
-    return {"upgrade": {"cluster_version": cluster_version}, "body_bytes_max": body_bytes_max}
+ROOMY = {"body_bytes_max": 16 << 20}
+TIGHT = {"body_bytes_max": 1 << 20}
 
 
 def blocks_in(packed: bytes) -> list[bytes]:
@@ -79,12 +78,12 @@ def blocks_in(packed: bytes) -> list[bytes]:
     return sorted(page.blocks + edges)
 
 
-def loaded(folder: Path, chunk_rows: int, cluster_version: int) -> list[object]:
+def loaded(folder: Path, chunk_rows: int, status: dict[str, Any]) -> list[object]:
     """The blocks, errors and sums of all files."""
     made: list[object] = []
     folder.mkdir()
     with closing(Ledger(folder / "state")) as ledger:
-        first = BulkLoad(Mock(status=status_of(cluster_version)), ledger, Mock())
+        first = BulkLoad(Mock(status=status), ledger, Mock())
         first._as_of = AT
         for name, text in FILES.items():
             (path := folder / name).write_text(text)
@@ -95,7 +94,7 @@ def loaded(folder: Path, chunk_rows: int, cluster_version: int) -> list[object]:
                 for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
                     pages, arrived = first._segments_of(file, name, chunk)
                     ledger.chunks.finish(file, number, Counts(), arrived.nodes, [])
-                    assert all(is_column_page(it) == (cluster_version >= 11) for it in pages)
+                    assert all(is_column_page(it) == (status is ROOMY) for it in pages)
                     made += (list(map(blocks_in, pages)), arrived.errors, arrived.total)
         return [*made, sorted(ledger.names.written())]
 
@@ -116,23 +115,17 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
         patch.object(text_files, "_BLOCK_CHARACTERS", 64),
     ):
         with patch.object(BulkLoad, "_by_columns", noting):
-            quickly = loaded(tmp_path / "quickly", chunk_rows, 11)
-        assert loaded(tmp_path / "in segments", chunk_rows, 10) == quickly
+            quickly = loaded(tmp_path / "quickly", chunk_rows, ROOMY)
+        assert loaded(tmp_path / "in segments", chunk_rows, TIGHT) == quickly
         with patch.object(BulkLoad, "_by_columns", return_value=None):
-            assert loaded(tmp_path / "slowly", chunk_rows, 11) == quickly
+            assert loaded(tmp_path / "slowly", chunk_rows, ROOMY) == quickly
     assert any(taken)
     assert not all(taken)
 
 
 @pytest.mark.parametrize(
     ("status", "rows", "connections"),
-    [
-        (status_of(11), 20_000, 16),
-        (status_of(10), 5_000, 64),
-        (status_of(11, body_bytes_max=1 << 20), 5_000, 64),
-        ({"upgrade": None}, 5_000, 64),
-        ({}, 5_000, 64),
-    ],
+    [(ROOMY, 20_000, 16), (TIGHT, 5_000, 64)],
 )
 def test_long_pages_go_only_to_a_cluster_that_accepts_them(
     status: dict[str, Any], rows: int, connections: int
@@ -182,7 +175,7 @@ def test_nodes_with_unique_keys_go_by_columns_unless_a_row_fails(tmp_path) -> No
         ([("k", "A", 4)], []),  # the row with a duplicate name has not kept its key
     ]
     with closing(Ledger(tmp_path / "state")) as ledger:
-        load = BulkLoad(Mock(status=status_of(11)), ledger, Mock())
+        load = BulkLoad(Mock(status=ROOMY), ledger, Mock())
         load._claims = KeyClaims(UNIQUE)
         file = ledger.files.open(b"nodes", "nodes", 10).file
         for is_repeated, (number, (cells, failed)) in product((False, True), enumerate(chunks)):

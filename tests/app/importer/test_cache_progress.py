@@ -39,8 +39,8 @@ async def test_the_build_is_shown_until_it_ends(capsys):
 
 @pytest.mark.parametrize(
     "response",
-    [Mock(json=dict), status(None), CommandFailed("forbidden"), GaveUp("no answer")],
-    ids=["older server", "no build", "refused", "server down"],
+    [status(None), CommandFailed("forbidden"), GaveUp("no answer")],
+    ids=["no build", "refused", "server down"],
 )
 async def test_the_wait_ends_quietly_without_a_report(response, capsys):
     assert await polls(response) == 1

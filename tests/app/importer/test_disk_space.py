@@ -28,7 +28,6 @@ def test_a_server_needs_room_for_twice_its_share_and_the_log():
     )
     assert "20,256 MB" in str(warning_for_store(status_of(150), 10**10))
     assert warning_for_store(status_of(150, servers=6), 10**8) is None
-    assert warning_for_store({}, 10**8) is None
 
 
 @pytest.mark.parametrize("format_", ["csv", "parquet"])

@@ -509,10 +509,9 @@ ROOMY = {"batch_operations_max": 5, "body_bytes_max": 16 << 20}
 @pytest.mark.parametrize(
     ("first", "later", "lines"),
     [
-        (ROOMY, {}, [2, 7]),
+        (ROOMY, {**ROOMY, "batch_operations_max": 4}, [2, 7]),
         ({**ROOMY, "batch_operations_max": 4}, ROOMY, [2, 6, 10]),
         ({**ROOMY, "body_bytes_max": 1 << 19}, ROOMY, [2, 6, 10]),
-        ({}, ROOMY, [2, 6, 10]),
     ],
 )
 async def test_chunks_of_edges_fit_the_limits_at_the_first_attempt(

@@ -3,7 +3,6 @@
 from unittest.mock import AsyncMock, Mock, patch
 
 import msgspec
-import pytest
 
 from cluster_core.jobs.ingest.job import decode_job
 from cluster_core.jobs.standby import initial_copy
@@ -11,21 +10,18 @@ from kotoba_server.cli.commands import restore
 from kotoba_server.importer.loading.restore_progress import watch
 
 
-@pytest.mark.parametrize(
-    ("fields", "position"), [({"partly_done": 2.5}, 3.5), ({}, 1)], ids=["0.8.0", "0.7.0"]
-)
-async def test_partitions_under_way_count_towards_the_time_left(fields, position):
+async def test_partitions_under_way_count_towards_the_time_left():
     first = {"state": "checking", "done": 0, "count": 8, "opens_at": None, "problem": None}
-    first["as_of"] = "1798979064040.00000"
-    later = [first | {"done": 1, **fields}, first | {"state": "done"}]
+    first |= {"as_of": "1798979064040.00000", "partly_done": 0}
+    later = [first | {"done": 1, "partly_done": 2.5}, first | {"state": "done"}]
     api = Mock(request=AsyncMock(side_effect=[Mock(json=status.copy) for status in later]))
     await watch(api, meter := Mock(), first)
-    meter.advance.assert_called_with(position, 1)
+    meter.advance.assert_called_with(3.5, 1)
 
 
 async def test_a_blocked_load_shows_its_problem_instead_of_a_time_left():
     first = {"state": "checking", "done": 0, "count": 8, "opens_at": None, "problem": None}
-    first["as_of"] = "1798979064040.00000"
+    first |= {"as_of": "1798979064040.00000", "partly_done": 0}
     later = [first | {"done": 1, "problem": "a disk is full"}, first | {"state": "done"}]
     api = Mock(request=AsyncMock(side_effect=[Mock(json=status.copy) for status in later]))
     await watch(api, meter := Mock(), first)

@@ -38,6 +38,7 @@ def unique(label: str, *names: str, state: str = "ready") -> dict[str, object]:
         "label": label,
         "properties": [*names],
         "unique": True,
+        "for_relationships": False,
         "state": state,
         "twins": [],
         "partitions_done": 4,

@@ -14,8 +14,8 @@ from websockets.sync.server import ServerConnection, serve
 
 from kotoba_client import AsyncClient, CreateNode
 from kotoba_client._async import bulk, events
+from tests.clients.python.statuses import STATUS
 
-STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
 EVENT = json.dumps({"type": "NodeFailed", "node_id": "node1", "at": "", "id": "1"})
 
 

@@ -1,6 +1,7 @@
 """Tests how the client admits concurrent calls, against a server that only counts them."""
 
 import asyncio
+import json
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -10,9 +11,10 @@ import pytest
 from kotoba_client import AsyncClient, Client
 from kotoba_client._async import admission, liveness
 from kotoba_client.routing import Request
+from tests.clients.python.statuses import STATUS
 
-STATUS = b'{"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}'
-RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(STATUS), STATUS)
+BODY = json.dumps(STATUS).encode()
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(BODY), BODY)
 
 
 class Server:

@@ -8,9 +8,10 @@ import pytest
 
 from kotoba_client import Client, CreateNode, Unreachable
 from kotoba_client.database_paths import path_in
+from tests.clients.python import statuses
 from tests.documents import ROOT
 
-STATUS = {"cluster_id": "c", "partitions": {"partition_count": 64}, "membership": {"nodes": []}}
+STATUS = statuses.STATUS | {"partitions": {"partition_count": 64}}
 CIDS = [
     "bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje",
     "bafyreiaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",

@@ -7,8 +7,8 @@ import httpx
 import pytest
 
 from kotoba_client import Client, Forbidden, PasswordChangeRequired, Request, Unreachable
+from tests.clients.python.statuses import STATUS
 
-STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
 CID = "bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje"
 DONE = {"cid": CID, "version": CID, "partition": 0, "timestamp": "1.00000"}
 PASSWORD = " ことば:sécret "

@@ -19,8 +19,8 @@ from kotoba_client import (
     Unreachable,
 )
 from kotoba_client._sync import bulk, events
+from tests.clients.python.statuses import STATUS
 
-STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
 DONE = {"cid": "a", "version": "a", "partition": 0, "timestamp": "1.00000"}
 
 

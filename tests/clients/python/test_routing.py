@@ -18,6 +18,7 @@ from kotoba_client.errors import (
 )
 from kotoba_client.models import Leader, Problem
 from kotoba_client.routing import Attempts, Cluster, Request, partition_of, pause_s
+from tests.clients.python.statuses import STATUS
 from tests.seeds import reported_seed
 
 A, B, C = (f"http://{name}:8080" for name in "abc")
@@ -198,8 +199,7 @@ def test_an_invalid_cid_is_sent_to_any_server_for_rejection() -> None:
 )
 def test_the_first_attempt_of_a_statement_gets_the_whole_timeout(whose, timeout_s, expected_s):
     cluster = Cluster(["a:1"])
-    status = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
-    cluster.learn({**status, "cypher_timeout_ms": 90_000, "cypher_timeout_ms_max": 3_600_000})
+    cluster.learn(STATUS | {"cypher_timeout_ms": 90_000})
     request = Request(method="POST", path="/v1/cypher", statement_timeout=whose)
     assert Attempts(cluster, request, timeout_s, 0).place(0).answer_s == expected_s
 

@@ -60,7 +60,7 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
         print_json({"job": job["id"], "target": job["target"], **backup})
         return
     print(_result(job, backup) if wait else f"it is accepted, and {addressed(_GOES_ON)}")
-    if chosen := job.get("databases"):
+    if chosen := job["databases"]:
         print(f"this target gets only {', '.join(chosen)}; --databases '*' selects all")
     elif len(names := _online_databases(url)) > 1:
         listed = f": {', '.join(names)}" * (len(names) <= _NAMES_SHOWN_MAX)
@@ -74,7 +74,7 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
 def _online_databases(url: str) -> list[str]:
     try:
         listed = request(url, "GET", "/v1/databases")["databases"]
-    except CommandFailed:  # an older server lacks the route, and the backup stands anyway
+    except CommandFailed:  # the backup stands anyway
         return []
     return [entry["name"] for entry in listed if entry["state"] == "online"]
 
@@ -93,8 +93,8 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
         (backup,) = found
         if backup["ended_at"] is not None:
             return job, backup
-        # An older server reports only whole partitions. Waiting to start does not affect the rate.
-        done = backup.get("progress", backup["partitions_done"] / backup["partition_count"])
+        # Waiting to start does not affect the rate.
+        done = backup["progress"]
         meter.revise(done)
         meter.advance(done, backup["rows"] - meter.rows, free=backup["state"] != "copying")
         for detail in (one["detail"] for one in job["backups"] if one["ended_at"] is None):
@@ -159,7 +159,7 @@ def _page(answer: _Json) -> RenderableType:
             )
     notices = [notice for job in answer["jobs"] for notice in _notices(job)]
     name = database()
-    if name and not any(name in (job.get("databases") or [name]) for job in answer["jobs"]):
+    if name and not any(name in (job["databases"] or [name]) for job in answer["jobs"]):
         notices.insert(0, Notice(f"no job backs up {name}", "red"))
     return page(notices, made)
 
@@ -171,7 +171,7 @@ def _notices(job: _Json) -> Iterator[Notice]:
     troubles = [f"it waits: {one['detail']}" for one in waiting if one["detail"]]
     troubles += [f"the last one failed: {one['detail']}" for one in ended[:1] if one["detail"]]
     troubles += [job["doubt"]] if job["doubt"] else []
-    chosen = f" only {', '.join(job['databases'])}" if job.get("databases") else ""
+    chosen = f" only {', '.join(job['databases'])}" if job["databases"] else ""
     text = f"{job['id']},{chosen} to {job['target']}: {saved}; {_schedule(job)}"
     yield Notice(text, "red" if troubles else "green", troubles)
 

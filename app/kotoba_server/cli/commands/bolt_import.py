@@ -62,8 +62,6 @@ _OPTIONS: Final = frozenset(
 )
 """The options that apply; the others concern files."""
 _DATABASE_ID: Final = "CALL db.info() YIELD id RETURN id"
-_ENTITY_BYTES_CEILING: Final = 4 << 20
-"""Assumed of a server that does not report its limit, so that no value that fits is left out."""
 
 
 class _Report(NamedTuple):
@@ -173,7 +171,7 @@ class _Copy:
         if self._options.initial:  # A bulk load applies the default limits.
             return LimitConfig().entity_bytes_max
         async with target_of(self._url, self._options) as (api, _):
-            return int(api.status.get("entity_bytes_max", _ENTITY_BYTES_CEILING))
+            return int(api.status["entity_bytes_max"])
 
     async def _manifest(self, source_id: str | None) -> Manifest:
         """Return the manifest of the import to resume, or a new one. Raises CommandFailed."""

@@ -66,11 +66,9 @@ def status(url: str, *, as_json: bool, detail: bool = False) -> None:
 
 def _usage(url: str) -> tuple[dict[str, Any] | None, str | None]:
     """Return the usage of the servers, or why this server does not report it."""
-    answer = request(url, "GET", "/v1/usage", accept=(403, 404, 503))
+    answer = request(url, "GET", "/v1/usage", accept=(403, 503))
     if "servers" in answer:
         return answer, None
-    if answer.get("status") == 404:
-        return None, "this server's release does not report them; ask one of 0.9.0 or later"
     return None, _CODE.sub("", str(answer.get("detail")))
 
 

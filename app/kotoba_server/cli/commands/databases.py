@@ -25,10 +25,10 @@ def show(url: str, *, as_json: bool) -> None:
     table = Table(
         "name", "state", "partitions", box=None, header_style="bold", padding=(0, 2, 0, 0)
     )
-    if any(entry.get("aliases") for entry in answer["databases"]):
+    if any(entry["aliases"] for entry in answer["databases"]):
         table.add_column("aliases")
     for entry in answer["databases"]:
-        aliases = [", ".join(entry["aliases"])] if entry.get("aliases") else []
+        aliases = [", ".join(entry["aliases"])] if entry["aliases"] else []
         table.add_row(entry["name"], entry["state"], str(entry["partition_count"]), *aliases)
     console().print(table)
 

@@ -33,7 +33,7 @@ def show(url: str, *, as_json: bool) -> None:
     table.add_column("built", justify="right")
     for index in answer["indexes"]:
         done = f"{index['partitions_done']} of {index['partition_count']}"
-        kind = _kind(index).removeprefix("range") or ("unique" if index["unique"] else "")
+        kind = index["kind"].removeprefix("range") or ("unique" if index["unique"] else "")
         progress = ("failed",) if _has_failed(index) else (index["state"], done, _percent(index))
         table.add_row(index["label"], ", ".join(index["properties"]), kind, *progress)
     console().print(table)
@@ -41,24 +41,18 @@ def show(url: str, *, as_json: bool) -> None:
         for one, other in index["twins"]:
             same = " and ".join(index["properties"])
             console().print(f"{one} and {other} have the same {same}")
-        if violation := index.get("violation"):
+        if violation := index["violation"]:
             console().print(violation, markup=False)
-
-
-def _kind(index: dict[str, Any]) -> str:
-    """An older server has only range indexes, and reports no kind."""
-    return str(index.get("kind", "range"))
 
 
 def _has_failed(index: dict[str, Any]) -> bool:
     """The API reports a search index that does not fit as building, with a violation."""
-    return _kind(index) in ("vector", "fulltext") and bool(index.get("violation"))
+    return index["kind"] in ("vector", "fulltext") and bool(index["violation"])
 
 
 def _percent(index: dict[str, Any]) -> str:
-    """Return the progress of a running build. An older server reports none."""
-    percent = index.get("population_percent")
-    return f"{percent:g}%" if percent is not None and index["state"] == "building" else ""
+    """Return the progress of a running build."""
+    return f"{index['population_percent']:g}%" if index["state"] == "building" else ""
 
 
 def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: float) -> None:
@@ -77,7 +71,7 @@ def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: flo
                 raise CommandFailed(f"{label}.{name} is still {index['state']} after {wait_s:g} s")
             time.sleep(_POLL_S)
             index = _find(url, label, names, unique=unique)
-            percent = index.get("population_percent", 0.0)
+            percent = index["population_percent"]
             meter.advance(percent, max(int(percent) - meter.rows, 0), free=is_first)
             is_first = False
     console().print(f"{label}.{name}: {index['state']}")
@@ -87,7 +81,7 @@ def _find(url: str, label: str, names: Sequence[str], *, unique: bool) -> dict[s
     for index in request(url, "GET", "/v1/indexes")["indexes"]:
         same = (index["label"], index["properties"], index["unique"])
         if same == (label, sorted(names), unique) and (
-            not index.get("for_relationships") if unique else _kind(index) == "range"
+            not index["for_relationships"] if unique else index["kind"] == "range"
         ):
             found: dict[str, Any] = index
             return found

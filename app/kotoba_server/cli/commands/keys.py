@@ -26,7 +26,7 @@ def create(
     """Create a key. Only the key goes to stdout; the explanation goes to stderr."""
     expires_at = None if expires is None else _time_of(expires)
     body: dict[str, object] = {"name": name, "role": role, "expires_at": expires_at}
-    if databases:  # an older server refuses the field
+    if databases:
         body["databases"] = databases
     made = request(url, "POST", "/v1/keys", body=body)
     print(made["key"])
@@ -54,12 +54,12 @@ def show(url: str, *, as_json: bool) -> None:
         )
         return
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
-    has_limits = any(key.get("databases") for key in answer["keys"])
+    has_limits = any(key["databases"] for key in answer["keys"])
     for column in ("id", "name", "role", "created", "expires", *["databases"] * has_limits):
         table.add_column(column)
     for key in answer["keys"]:
         expires = key["expires_at"] or "never"
-        limits = [", ".join(key.get("databases") or "*")] * has_limits
+        limits = [", ".join(key["databases"] or "*")] * has_limits
         table.add_row(key["id"], key["name"], key["role"], key["created_at"], expires, *limits)
     console().print(table)
 

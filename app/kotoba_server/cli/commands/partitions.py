@@ -60,7 +60,7 @@ def _page(
     moving = {
         move["partition"]: move
         for move in (() if moves is None else moves["moving"])
-        if move.get("database", "neo4j") == (database() or "neo4j")
+        if move["database"] == (database() or "neo4j")
     }
     rows = sorted(_row(one, heard, moving.get(one["partition"])) for one in partitions)
     notices = _notices(rows, heard)

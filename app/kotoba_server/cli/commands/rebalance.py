@@ -42,7 +42,7 @@ def _page(status: dict[str, Any]) -> RenderableType:
     made = table("partition", "from", "to", "how far", right=("partition",))
     for move in status["moving"]:
         sources, targets = " ".join(move["sources"]), " ".join(move["targets"])
-        owner = move.get("database", DATABASE)
+        owner = move["database"]
         partition = f"{'' if owner == DATABASE else owner} {move['partition']}".lstrip()
         made.add_row(partition, sources, targets, _step(move))
     return page(notices, made)

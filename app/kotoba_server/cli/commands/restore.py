@@ -49,7 +49,7 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
     is_local = "://" not in target and is_posix()
     body = {"target": os.path.abspath(target) if is_local else target, **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
-    if status.get("is_unprotected"):
+    if status["is_unprotected"]:
         warn(
             "the backup's users and API keys are not restored, and this cluster has none: every "
             "client may read and change the data. --with-keys restores them with a whole cluster; "
@@ -62,7 +62,7 @@ def follow(url: str, status: Status, *, as_json: bool) -> None:
     """Announce a restore or clone that has begun, and return when it is done."""
     if not as_json:
         console().print(_activity(status))
-        if others := status.get("other_databases"):
+        if others := status["other_databases"]:
             console().print(f"  with the databases {', '.join(others)}", markup=False)
         for key in status["api_keys"]:
             what = key if key.startswith("user ") else f"API key {key}"
@@ -105,7 +105,7 @@ def show(url: str, *, as_json: bool) -> None:
 
 def _print_warnings(status: Status) -> None:
     """Print the notes that cannot wait until the database has opened."""
-    for note in (status.get("notes") or ()) if status["state"] != "given_up" else ():
+    for note in status["notes"] if status["state"] != "given_up" else ():
         if note["message"].startswith(WARNING_PREFIX):
             warn(f"{note['message'].removeprefix(WARNING_PREFIX)}\n  {_addressed(note['command'])}")
 
@@ -118,7 +118,7 @@ def _watched(url: str, status: Status) -> Status:
     async def poll() -> Status:
         with metered() as meter:
             async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
-                store_bytes = status.get("estimated_bytes", 0)
+                store_bytes = status["estimated_bytes"]
                 is_starting = status["state"] in ("preparing", "indexing")
                 if is_starting and (warning := warning_for_store(api.status, store_bytes)):
                     meter.note(warning)
@@ -149,7 +149,7 @@ def _watch_cache(url: str) -> None:
 
     async def percent(field: str) -> float | None:
         status = await asyncio.to_thread(request, url, "GET", PATH)
-        return cast("float | None", status.get(field))
+        return cast("float | None", status[field])
 
     try:
         with metered() as meter:
@@ -183,14 +183,14 @@ def _print(status: Status, *, as_json: bool) -> None:
     console().print(_status_line(status), markup=False)
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
-    for note in (status.get("notes") or ()) if status["state"] == "done" else ():
+    for note in status["notes"] if status["state"] == "done" else ():
         if note["message"].startswith(WARNING_PREFIX):
             continue
         console().print(f"note: {note['message']}", style="yellow", markup=False, soft_wrap=True)
         if command := note["command"]:
             console().print(f"  {_addressed(command)}", markup=False, soft_wrap=True)
     for field, waiting in _BUILDS.items():
-        if (percent := status.get(field)) is not None:
+        if (percent := status[field]) is not None:
             print(
                 f"{waiting} {int(percent)} % built; "
                 f"{program()} restore --watch-cache shows the time left",
@@ -220,7 +220,7 @@ def _activity(status: Status) -> str:
         return f"cloning {status['source_database']} as of {_moment(status)}"
     if status["initial"]:
         return "restoring a bulk load, whose segments kotoba import --bulk sends"
-    source = f"{name} of " if (name := status.get("source_database")) else ""
+    source = f"{name} of " if (name := status["source_database"]) else ""
     return f"restoring {source}cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 

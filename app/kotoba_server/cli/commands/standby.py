@@ -45,7 +45,7 @@ def change(url: str, how: str, *, as_json: bool) -> None:
     begun = request(url, method, path)
     status = _awaited(url, begun, lambda now: now["state"] in _STABLE_STATES)
     _print(status, as_json=as_json)
-    lost = [one["name"] for one in begun.get("databases", ()) if one["state"] == "emptying"]
+    lost = [one["name"] for one in begun["databases"] if one["state"] == "emptying"]
     if lost and how == "promote" and not as_json:
         console().print(f"dropped, since they were not copied yet: {', '.join(lost)}", markup=False)
     if how == "switch" and status["state"] != "open":
@@ -78,7 +78,7 @@ def _print(status: Status, *, as_json: bool) -> None:
         return
     for line in (*_status_lines(status), *_database_lines(status)):
         console().print(line, markup=False)
-    if commands := status.get("expiry_commands"):
+    if commands := status["expiry_commands"]:
         console().print("the promotion turned expiry off, since renewals may be lost; to resume:")
         for command in commands:
             line = cluster_program() + command.removeprefix("kotoba")
@@ -110,7 +110,7 @@ def _status_lines(status: Status) -> list[str]:
 
 def _database_lines(status: Status) -> list[str]:
     """Name the databases that a promotion would lose, and afterwards the time of each."""
-    databases = status.get("databases", ())
+    databases = status["databases"]
     if len(databases) < 2:
         return []
     if status["unplanned"] and status["state"] in ("open", "promoted"):

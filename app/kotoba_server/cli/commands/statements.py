@@ -50,7 +50,7 @@ def show(url: str, limit: int, *, as_json: bool) -> None:
 
 def _benefit(advice: dict[str, Any]) -> str:
     name = printable(advice["index"])
-    if calls := advice.get("merge_calls"):
+    if calls := advice["merge_calls"]:
         return f"if {name} is unique, a constraint would have sped up MERGE in {calls:,} calls"
     saved = f"{advice['saved_rows']:,} reads and {advice['saved_ms']:,.0f} ms"
     return f"an index on {name} would have saved {saved}"

@@ -41,7 +41,7 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
     )
     for reason in health.get("reasons", []):
         console.print(Text(f"  {reason}", "red"))
-    if status.get("mode", "open") != "open":
+    if status["mode"] != "open":
         console.print(Text(f"  {status['mode']}: it takes no writes", "yellow"))
     upgrade = status.get("upgrade")
     if upgrade and upgrade["waiting_for"]:
@@ -52,7 +52,7 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
     level = (upgrade or {}).get("compatibility_level")
     if level and level != levels.NAMES[levels.NEWEST]:
         console.print(Text(f"  compatibility level {level}"))
-    cautions = status.get("cautions", [])
+    cautions = status["cautions"]
     for caution in cautions:
         console.print(Text(f"  {status['node_id']}: {caution}", "yellow"), soft_wrap=True)
     if cautions or not healthy:

@@ -31,7 +31,7 @@ def show(url: str, *, as_json: bool) -> None:
 def _described(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
     elapsed = f"{one['elapsed_ms'] / 1000:,.1f} s"
     head = [one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"]]
-    head.append(one.get("isolation"))  # a server of an earlier release reports none
+    head.append(one["isolation"])
     counters = (f"{name.replace('_', ' ')} {one[name]:,}" for name in _COUNTERS if one[name])
     lines = (one["statement"], ", ".join(counters), _locks(one, outer_ids), one["details"])
     return "\n  ".join(["  ".join(filter(None, head)), *map(printable, filter(None, lines))])
@@ -40,11 +40,11 @@ def _described(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
 def _locks(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
     """Batches are not printed, so one that blocks is named by its statement's transaction."""
     parts = []
-    if blockers := [outer_ids.get(blocker) or blocker for blocker in one.get("blocked_by", ())]:
+    if blockers := [outer_ids.get(blocker) or blocker for blocker in one["blocked_by"]]:
         parts.append(f"blocked by {' and '.join(dict.fromkeys(blockers))}")
-    if count := one.get("lock_count"):
+    if count := one["lock_count"]:
         parts.append(f"locks {count:,}")
-    if waited_ms := one.get("waited_ms"):
+    if waited_ms := one["waited_ms"]:
         parts.append(f"waited {waited_ms / 1000:,.1f} s")
     return ", ".join(parts)
 

@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.versioning.versions import COLUMN_PAGES
 from cluster_core.errors import RequestError
 from cluster_core.graph.model.blocks import (
     NONCE_BYTES,
@@ -120,10 +119,9 @@ class BulkLoad:
 
     @property
     def _sends_columns(self) -> bool:
-        """True if all servers read column pages, and their default size is allowed."""
-        status = self._api.status
-        version: int = (status.get("upgrade") or {}).get("cluster_version", 0)
-        return version >= COLUMN_PAGES and status.get("body_bytes_max", 0) >= PAGE_BYTES_MAX
+        """False if the server's limit on a request is below the size of a column page."""
+        body_bytes_max: int = self._api.status["body_bytes_max"]
+        return body_bytes_max >= PAGE_BYTES_MAX
 
     @property
     def chunk_rows(self) -> int:

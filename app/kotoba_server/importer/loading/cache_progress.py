@@ -62,5 +62,5 @@ async def _percent(api: Api, field: str) -> float | None:
         response = await api.request("GET", PATH, patience_s=_PATIENCE_S)
     except CommandFailed:
         return None
-    percent: float | None = response.json().get(field)  # an older server omits it
+    percent: float | None = response.json()[field]
     return percent

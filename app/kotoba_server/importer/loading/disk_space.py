@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping
 from contextlib import closing
-from math import inf
 from typing import Any, Final
 
 from kotoba_server.importer.model.sources import Source
@@ -21,7 +20,7 @@ _SAMPLE_ROWS: Final = 20_000
 
 def warning_for_store(status: Mapping[str, Any], store_bytes: float) -> str | None:
     """Return a warning if the server with this ``status`` lacks room for its share of a graph."""
-    free_bytes = (status.get("storage") or {}).get("disk_free_bytes", inf)
+    free_bytes = status["storage"]["disk_free_bytes"]
     if _peak_bytes(store_bytes) > free_bytes:
         replicas = status["partitions"]["replication_factor"]
         store_bytes *= replicas / max(replicas, status["membership"]["total_nodes"])

@@ -265,8 +265,8 @@ class Loader:
         """
         status = self._api.status
         has_room = (
-            status.get("batch_operations_max", 0) >= NEW_EDGES_CHUNK_ROWS
-            and status.get("body_bytes_max", 0) >= 2 * _BATCH_BYTES
+            status["batch_operations_max"] >= NEW_EDGES_CHUNK_ROWS
+            and status["body_bytes_max"] >= 2 * _BATCH_BYTES
         )
         creates_edges = source.kind == "edges" and self._update is None
         return NEW_EDGES_CHUNK_ROWS if creates_edges and has_room else CHUNK_ROWS

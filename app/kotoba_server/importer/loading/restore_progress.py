@@ -44,14 +44,14 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
             unit, reached = (
                 ("rows", status["rows"]) if counts_rows else (_UNITS[state], status["done"])
             )
-            position = status["done"] + (status.get("partly_done") or 0)  # absent up to 0.7.0
+            position = status["done"] + status["partly_done"]
             if state != shown:
                 meter.begin(state, status["count"], unit=unit)
                 meter.advance(position, reached, free=True)
                 shown, done = state, reached
             meter.advance(position, reached - done)
             done = reached
-        elif state == "loading" and (others := status.get("other_databases")):
+        elif state == "loading" and (others := status["other_databases"]):
             if shown != "others":
                 meter.begin(state, len(others), unit="databases")
                 shown, done = "others", 0
@@ -76,7 +76,7 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
 
 
 def is_clone(status: Status) -> bool:
-    return bool(status.get("source_database")) and not status["target"]
+    return bool(status["source_database"]) and not status["target"]
 
 
 def counts_of(status: Status) -> str:

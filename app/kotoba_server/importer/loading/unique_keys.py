@@ -111,7 +111,7 @@ async def _unique_indexes(api: Api) -> dict[str, list[list[str]]]:
 async def _indexes(api: Api) -> list[dict[str, Any]]:
     answer = await api.request("GET", "/v1/indexes")
     indexes: list[dict[str, Any]] = answer.json()["indexes"]
-    return [one for one in indexes if not one.get("for_relationships")]
+    return [one for one in indexes if not one["for_relationships"]]
 
 
 def _label_with_key(

@@ -119,7 +119,7 @@ class AsyncAdministration(AsyncBase):
         """
         schedule = {"every_s": every_s, "full_every_s": full_every_s}
         body: dict[str, Any] = {"target": target, "full": full, "share": share, **schedule}
-        if databases is not None:  # an older server refuses the field
+        if databases is not None:
             body["databases"] = list(databases)
         return await self._answer(untimed("POST", "/v1/backups", body), BackupJob)
 
