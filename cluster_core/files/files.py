@@ -6,7 +6,6 @@ statement. The thread parses one chunk for each request, and never reads ahead o
 
 import asyncio
 import io
-import json
 import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterator
@@ -19,6 +18,7 @@ from typing import Final, NamedTuple, TypeAlias
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.ports import HttpGet
 from cluster_core.errors import Overloaded
+from cluster_core.files.decoding import DecodedText
 from cluster_core.files.downloads import Download
 from cluster_core.files.errors import BadRecord, Unreadable, Unwritable
 from cluster_core.files.export_files import ExportFile
@@ -28,7 +28,6 @@ from cluster_core.files.locations import LocalFile, locate, name_of, open_local
 from cluster_core.files.records import CypherRecords
 from cluster_core.files.unpacking import (
     BUFFER_BYTES,
-    MAGIC_BYTES,
     READ_ERRORS,
     Stream,
     unpacked,
@@ -86,7 +85,7 @@ class CsvFiles:
         return self._chunks(url, lambda source: _ChunkReader(source, name_of(url), format, escapes))
 
     def read_text(self, url: str) -> AsyncGenerator[str]:
-        """Like :meth:`read`, for text in one of the encodings of JSON."""
+        """Like :meth:`read`, for text that is not split into records."""
         return self._chunks(url, lambda source: _TextReader(source, name_of(url)))
 
     async def write(self, name: str, chunks: AsyncIterable[str], nonce: str) -> None:
@@ -181,18 +180,13 @@ class _Reader[T](ABC):
 
 
 class _TextReader(_Reader[str]):
-    _text: io.TextIOWrapper | None = None
+    _text: DecodedText | None = None
 
     def next_chunk(self) -> str:
         try:
-            if self._text is None:
-                content = self._content()
-                encoding = json.detect_encoding(content.peek(MAGIC_BYTES))
-                self._text = io.TextIOWrapper(content, encoding, newline="")
+            self._text = self._text or DecodedText(self._content())
             if not (chunk := self._text.read(_TEXT_CHARACTERS)):
                 self._end()
-        except UnicodeError:
-            self.has_ended, self.failure, chunk = True, "it is not UTF-8: save it as that", ""
         except (Unreadable, *READ_ERRORS) as error:
             self.has_ended, self.failure, chunk = True, str(error), ""
         return chunk

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cluster_core.files.errors import BadRecord
-from cluster_core.files.lines import NO_UTF8, ROW_BYTES_MAX, Lines
+from cluster_core.files.lines import ROW_BYTES_MAX, Lines
 
 __all__ = ["CypherRecords", "Records", "cause_of"]
 
@@ -25,7 +25,7 @@ _STRICT_QUOTES: Final = (
     "the server with --import-strict-quotes, or use `kotoba import`"
 )
 _QUOTED_EMPTY: Final = "\ud800"
-"""Stands for ``""``. Decoded UTF-8 never contains a surrogate."""
+"""Stands for ``""``. Decoded text never contains a surrogate."""
 _IN_QUOTES: Final = re.compile(r'""?')
 _IN_QUOTES_WITH_BACKSLASH: Final = re.compile(r'""?|\\["\\]')
 _UNESCAPED: Final = {'\\"': '""', "\\\\": "\\"}
@@ -104,14 +104,9 @@ class Records:
         lines = self._input.lines
         self.line, self._input.record_offset = lines.number + 1, lines.offset
         try:
-            fields = next(self._parser, None)
+            return next(self._parser, None)
         except csv.Error as error:
             raise BadRecord(f"invalid CSV: {cause_of(error)}") from None
-        finally:
-            is_broken = lines.had_invalid_utf8()
-        if is_broken:
-            raise BadRecord(NO_UTF8)
-        return fields
 
 
 class CypherRecords(Records):
@@ -132,7 +127,7 @@ class CypherRecords(Records):
         try:
             fields = self.read()
         except BadRecord as error:
-            if self._rewritten.has_escaped_quote and str(error) != NO_UTF8:
+            if self._rewritten.has_escaped_quote:
                 raise BadRecord(f"{error}. {_STRICT_QUOTES}") from None
             raise
         if fields is None:

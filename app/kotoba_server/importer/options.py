@@ -91,7 +91,10 @@ class ImportOptions:
     ] = False
     encoding: Annotated[
         str | None,
-        Option(help="Of CSV and JSON, such as cp1252.  [detected]", metavar="NAME"),
+        Option(
+            help="Of CSV and JSON without a byte order mark, such as cp1252. Default: UTF-8.",
+            metavar="NAME",
+        ),
     ] = None
     quote: Annotated[
         str | None,

@@ -218,7 +218,7 @@ def test_pipes_carry_utf8(tmp_path: Path, cluster: tuple[str, dict[str, str]]) -
     assert (code, json.loads(output)["rows"]) == (0, [["é奈良", 3]])
     code, output = run(tmp_path, CLIENT, line, "RETURN 'é'".encode("cp1252"))
     assert code == 2
-    assert re.fullmatch("kotoba: cannot read stdin: .*utf-8.*\n", output)
+    assert re.fullmatch("kotoba: cannot read stdin: line 1: not UTF-8.*\n", output)
 
     command = windows.command(CLIENT, "--url", url, *ENDLESS.split())
     with (

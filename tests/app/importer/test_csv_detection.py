@@ -28,9 +28,8 @@ def read(folder, content, name="a.csv", **reading):
     [
         (CLEAN.encode("utf-8-sig"), ""),
         (CLEAN.encode("utf-16"), "UTF-16"),
-        (CLEAN.encode("utf-16-be"), "UTF-16-BE"),
+        (f"\ufeff{CLEAN}".encode("utf-16-be"), "UTF-16"),
         (CLEAN.encode("utf-32"), "UTF-32"),
-        (CLEAN.encode("cp1252"), "cp1252, as in 'Zoë'"),
         (CLEAN.replace("\n", "\r"), "CR"),
         (CLEAN.replace("\n", "\r\r\n"), ""),
         (CLEAN.replace(",", ";"), "delimiter ';'"),
@@ -86,22 +85,9 @@ def test_data_is_not_mistaken_for_layout(tmp_path, content, rows):
 
 
 @pytest.mark.parametrize(
-    ("text", "encoding"),
-    [("Größe", "cp1252"), ("山田さくら", "cp932"), ("Анна Петрова", "cp1251")],
-)
-def test_a_code_page_is_found_late_in_a_file(tmp_path, text, encoding):
-    content = f"name\n{('x' * 999 + chr(10)) * 300}{text}\n".encode(encoding)
-    assert read(tmp_path, content)[-1] == {"name": text}
-
-
-def test_a_damaged_row_of_utf8_fails_alone(tmp_path):
-    assert read(tmp_path, CLEAN.encode() + b"p3,Ren\xe9,3\n") == [*PEOPLE, 4]
-
-
-@pytest.mark.parametrize(
     ("content", "said", "option", "count"),
     [
-        ("name\nDvořák\n".encode("cp1250"), "line 2 .* --encoding", {"encoding": "cp1250"}, 1),
+        ("name\nDvořák\n".encode("cp1250"), "line 2: .* --encoding", {"encoding": "cp1250"}, 1),
         ("1,Ada\n2,Ben\n", "line 1 looks like data.*--node-header", {"skip_lines": 0}, 1),
         (CLEAN + "Total,,7\n", "line 4 .* --skip-footer 1", {"skip_footer": 1}, 2),
         (CLEAN + ",,3\n", "line 4 .* --skip-footer 0", {"skip_footer": 0}, 3),

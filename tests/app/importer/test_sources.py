@@ -70,7 +70,7 @@ def test_the_row_fast_path_matches_field_by_field_parsing(
 ) -> None:
     fields = ("", " 1", "1", "1;0", "9" * 19, "\N{ARABIC-INDIC DIGIT ONE}", '"1"', '"1\n1"')
     lines = [header, *map(",".join, product(fields, repeat=4)), "", "1,1,1,1\r", '"1', "1,1,1,1"]
-    text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", b"1,\xff,1")
+    text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", "1,ë,1".encode())
     how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
     how["options"] = ReadOptions(encoding="utf-8", multiline=True)
     monkeypatch.setattr(text_files, "_BLOCK_CHARACTERS", 24)
@@ -113,14 +113,13 @@ def test_a_multi_line_row_is_reported_by_its_first_line(tmp_path: Path) -> None:
 
 
 def test_a_bad_row_does_not_affect_later_rows(tmp_path: Path) -> None:
-    content = b'name,age:int\nonly\n\xff\xfe,1\n"a"b,2\ngood,3\n'
-    found = rows(tmp_path, content, options=ReadOptions(encoding="utf-8"))
-    assert [type(row) for row in found] == [BadRow, BadRow, BadRow, NodeRow]
+    content = b'name,age:int\nonly\n"a"b,2\ngood,3\n'
+    found = rows(tmp_path, content)
+    assert [type(row) for row in found] == [BadRow, BadRow, NodeRow]
     whys = [row.why for row in found if isinstance(row, BadRow)]
     assert whys[0] == "has 1 fields, the header has 2; --pad-short-rows accepts it"
-    assert whys[1] == "not UTF-8"
-    assert whys[2].startswith("invalid CSV: ")
-    assert found[-1] == NodeRow(5, None, [], {"name": "good", "age": 3})
+    assert whys[1].startswith("invalid CSV: ")
+    assert found[-1] == NodeRow(4, None, [], {"name": "good", "age": 3})
 
 
 def test_a_bad_row_keeps_its_import_id_in_any_column_order(tmp_path: Path) -> None:

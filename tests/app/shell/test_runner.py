@@ -70,7 +70,8 @@ def runner(asked: object) -> Iterator[Runner]:
 def test_a_script_stops_at_its_first_error_and_shows_the_position(
     asked: list[Any], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sys.stdin", io.StringIO("RETURN 1;\n\nRETURN\n  wrong;\nRETURN 3"))
+    script = io.BytesIO(b"RETURN 1;\n\nRETURN\n  wrong;\nRETURN 3")
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(script, "utf-8"))
     assert run(client_app, "kotoba", ["cypher"]) == 2
     assert len(asked) == 2
     assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 4)\n    wrong\n    ^\n"

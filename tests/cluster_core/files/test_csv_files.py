@@ -98,8 +98,8 @@ MALFORMED = {
     "closing quote.*--import-strict-quotes": lambda: rb'"[""a\""b""]"',
     "never closed.*--import-strict-quotes": lambda: rb'"C:\",1',
     "line 2: not UTF-8": lambda: "a\nZoë\n".encode("latin-1"),
-    "line 1: not UTF-8 but UTF-16": lambda: "a,b\n".encode("utf-16"),
-    "not UTF-8 but UTF-16": lambda: "a,b\n".encode("utf-16-le"),
+    "line 3: not UTF-8": lambda: "a\rb\rZoë\r".encode("latin-1"),
+    "line 1: not UTF-8": lambda: "a,b\n".encode("utf-16-le"),
     "line 2 is longer than 2 MiB": lambda: b"a\n" + b"x" * (RECORD_BYTES_MAX + 1),
     "line 2: the row is longer than 2 MiB": lambda: b'a\n"' + (b"x" * 1023 + b"\n") * 2049,
     "line 1 has more than 20,000 fields": lambda: b"," * 20_000,
@@ -109,6 +109,13 @@ MALFORMED = {
     "one CSV file, not 2": lambda: zipped({"a.csv": b"a", "b.csv": b"b"}),
     "with deflate": lambda: zipped({"a.csv": b"a"}, zipfile.ZIP_BZIP2),
 }
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+async def test_a_byte_order_mark_gives_the_encoding(folder, encoding, end):
+    content = f"\ufeffa,b{end}Zoë,奈良{end}".encode(encoding)
+    assert await parsed(folder, content) == [["a", "b"], ["Zoë", "奈良"]]
 
 
 @pytest.mark.parametrize("cause", MALFORMED)

@@ -1,6 +1,7 @@
 """Basic client commands (``status``, ``query``, ``op``, ``events``) and console output."""
 
 import asyncio
+import io
 import re
 import shlex
 import sys
@@ -13,6 +14,8 @@ import orjson
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
+from cluster_core.files.decoding import DecodedText
+from cluster_core.files.errors import Unreadable
 from kotoba_client import AsyncClient, KotobaError, Resolved
 from kotoba_client.values import spell_non_finite, to_json
 from kotoba_server.cli.commands.tables import (
@@ -176,11 +179,13 @@ def read_argument(text: str) -> str:
     if text != "-" and not text.startswith("@"):
         return text
     try:
-        return sys.stdin.read() if text == "-" else Path(text[1:]).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
+        content = sys.stdin.buffer.read() if text == "-" else Path(text[1:]).read_bytes()
+        encoding = sys.stdin.encoding if text == "-" else None
+        return DecodedText(io.BufferedReader(io.BytesIO(content)), encoding, newline=None).read()
+    except (OSError, Unreadable) as error:
         name = "stdin" if text == "-" else text[1:]
-        why = getattr(error, "strerror", None) or str(error)
-        raise CommandFailed(f"cannot read {name}: {why.lower()}", exit_code=2) from None
+        why = (getattr(error, "strerror", None) or "").lower() or error
+        raise CommandFailed(f"cannot read {name}: {why}", exit_code=2) from None
 
 
 @contextmanager

@@ -56,7 +56,7 @@ def _session(runner: Runner, url: str, text: str | None, target: Target | None) 
         from kotoba_server.cli.shell.prompt import converse
 
         return converse(runner, url)
-    script = read_argument("-" if text is None else text).removeprefix("\ufeff")
+    script = read_argument("-" if text is None else text)
     if not any(statements_in(script)):
         raise Misused("there is no statement")
     code = runner.run(script) if target is None else runner.save(script, target)

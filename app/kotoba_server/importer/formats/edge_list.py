@@ -10,7 +10,7 @@ import orjson
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
 from kotoba_server.importer.formats.graph_rows import GraphRows
-from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
+from kotoba_server.importer.formats.text_files import TextLines, text_file
 from kotoba_server.importer.model.content import Batch, Graph
 from kotoba_server.importer.model.rows import BadRow, Row
 from kotoba_server.importer.model.sources import Source
@@ -28,15 +28,13 @@ def read(source: Source, raw: Stream) -> Graph:
     if source.header is not None:
         raise Unreadable("a NetworkX edge list takes no header; add --format csv")
     file = text_file(source)
-    return Graph(_batches(source, file, file.lines(raw)), ["NetworkX edge list", *file.notes])
+    return Graph(_batches(source, file.lines(raw)), ["NetworkX edge list", *file.notes])
 
 
-def _batches(source: Source, file: TextFile, lines: TextLines) -> Iterator[Batch]:
+def _batches(source: Source, lines: TextLines) -> Iterator[Batch]:
     rows = GraphRows(source, "NetworkX")
     while line := lines.take():
-        if not is_decoded(line):
-            yield Batch([BadRow(lines.number, file.why_invalid)], [lines.offset])
-        elif (text := line.strip()) and (not text.startswith("#") or text.endswith("}")):
+        if (text := line.strip()) and (not text.startswith("#") or text.endswith("}")):
             yield Batch([_edge(rows, lines.number, text)], [lines.offset])
 
 

@@ -11,6 +11,7 @@ from cluster_core.files.unpacking import READ_ERRORS
 __all__ = ["local_name", "new_parser", "parsed_pieces"]
 
 _PIECE_BYTES: Final = 64 << 10
+_INVALID_TOKEN: Final = expat.errors.codes[expat.errors.XML_ERROR_INVALID_TOKEN]
 
 
 def new_parser() -> expat.XMLParserType:
@@ -47,6 +48,8 @@ def parsed_pieces(parser: expat.XMLParserType, stream: IO[bytes]) -> Iterator[No
             piece = stream.read(_PIECE_BYTES)
     except expat.ExpatError as error:
         why = "the file ends too early" if not piece else expat.ErrorString(error.code)
+        if error.code == _INVALID_TOKEN and not piece[parser.ErrorByteIndex - fed :][:2].isascii():
+            why += '; if it is not UTF-8, begin it like <?xml version="1.0" encoding="cp1252"?>'
         raise Unreadable(
             f"line {error.lineno}, column {error.offset + 1}: invalid XML: {why}"
         ) from None

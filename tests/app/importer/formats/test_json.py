@@ -50,7 +50,7 @@ def test_every_layout_gives_the_same_rows(saved, content, name):
 def test_rows_do_not_depend_on_where_the_buffer_ends(saved, size, monkeypatch):
     path = saved(json.dumps({"n": -1.25e-10, "rows": PEOPLE * 5}, indent=1, ensure_ascii=False))
     expected = read(path)
-    monkeypatch.setattr(json_stream, "_PIECE_BYTES", size)
+    monkeypatch.setattr(json_stream, "_PIECE_CHARACTERS", size)
     assert read(path) == expected
     assert [row.line for row in expected[:2]] == [4, 8]
 
@@ -61,12 +61,11 @@ def test_the_infinity_of_python_is_read(saved):
 
 
 def test_an_invalid_element_fails_alone(saved):
-    path = saved(b'[{"a": 1, "a": 2}, 3, {"a": 99999999999999999999}, {"a": "\xff"}, {"a": NaN}]')
+    path = saved(b'[{"a": 1, "a": 2}, 3, {"a": 99999999999999999999}, {"a": NaN}]')
     assert properties(path) == [
         "the key 'a' occurs twice in one object",
         "not an object",
         "99999999999999999999 is an int outside of 64 bits",
-        "not UTF-8",
         {},
     ]
 

@@ -15,7 +15,7 @@ from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, is_subtotal
 from kotoba_server.importer.formats.csv.headings import filled
 from kotoba_server.importer.formats.csv.layout import Layout, layout_of
 from kotoba_server.importer.formats.csv.records import Record, RecordReader, rejoined
-from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
+from kotoba_server.importer.formats.text_files import TextFile, TextLines, text_file
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.rows import BadRow
 from kotoba_server.importer.model.sources import Source
@@ -29,12 +29,12 @@ _HEAD_BYTES: Final = 256 << 10
 def read(source: Source, raw: Stream) -> Table:
     text = text_file(source)
     lines = text.lines(raw)
-    layout = _layout(source, text, lines)
+    layout = _layout(source, lines)
     if source.options.skip_footer is None:
         last, notes = last_row_line(text, layout, partial(_cells_until, source, text, layout))
     else:
         last, notes = text.line_count - source.options.skip_footer, []
-    batches = _Body(source, text, layout, lines).batches(last)
+    batches = _Body(source, layout, lines).batches(last)
     table = Table(layout.header, batches, is_text=True, notes=[*text.notes, *layout.notes, *notes])
     return apoc_csv.part_of(source, table) if apoc_csv.is_export(table.header) else table
 
@@ -42,12 +42,12 @@ def read(source: Source, raw: Stream) -> Table:
 def holds_both(source: Source, raw: Stream) -> bool:
     text = text_file(source)
     try:
-        return apoc_csv.is_export(_layout(source, text, text.lines(raw)).header)
+        return apoc_csv.is_export(_layout(source, text.lines(raw)).header)
     except Unreadable:  # Reading reports it, for the kind that the user named.
         return False
 
 
-def _layout(source: Source, text: TextFile, lines: TextLines) -> Layout:
+def _layout(source: Source, lines: TextLines) -> Layout:
     head: list[str] = []
     skipped = source.options.skip_lines or 0
     while (
@@ -56,12 +56,12 @@ def _layout(source: Source, text: TextFile, lines: TextLines) -> Layout:
     ) and (line := lines.take()):
         head.append(line)
     lines.put_back(head)
-    return layout_of(source, text, head)
+    return layout_of(source, head)
 
 
 def _cells_until(source: Source, text: TextFile, layout: Layout, last: int) -> Iterator[Cells]:
     with source.path.open("rb") as raw:
-        batches = _Body(source, text, layout, text.lines(raw)).batches(last)
+        batches = _Body(source, layout, text.lines(raw)).batches(last)
         yield from (batch for batch in batches if isinstance(batch, Cells))
 
 
@@ -74,9 +74,8 @@ class _Row(NamedTuple):
 class _Body:
     """The rows below the header."""
 
-    def __init__(self, source: Source, text: TextFile, layout: Layout, lines: TextLines) -> None:
+    def __init__(self, source: Source, layout: Layout, lines: TextLines) -> None:
         self._options = source.options
-        self._text = text
         self._layout = layout
         self._lines = lines
         self._width = len(layout.header)
@@ -109,7 +108,7 @@ class _Body:
     def _by_columns(self, ahead: Sequence[str]) -> Sequence[Sequence[str]] | None:
         """Parse lines together. Returns None unless each is one ordinary row."""
         dialect, comment, text = self._layout.dialect, self._layout.comment, "".join(ahead)
-        if not is_decoded(text) or (comment and comment in text):
+        if comment and comment in text:
             return None
         if dialect.keeps_empty_strings and dialect.quote * 2 in text:
             return None
@@ -136,7 +135,7 @@ class _Body:
 
     def _checked(self, record: Record) -> _Row | Batch:
         fields, end = record.fields, self._lines.offset
-        why = record.why if is_decoded(record.text) else self._text.why_invalid
+        why = record.why
         if not why and fields[0].strip() in self._unusual:
             names = [field.strip().removeprefix("\ufeff") for field in fields[: len(self._names)]]
             if not filled(fields) or (names == self._names and len(names) > 1):

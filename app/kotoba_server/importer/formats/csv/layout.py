@@ -33,7 +33,7 @@ from kotoba_server.importer.formats.csv.records import (
     rejoined,
 )
 from kotoba_server.importer.formats.signatures import DOUBLE_COLONS
-from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded
+from kotoba_server.importer.formats.text_files import TextLines
 from kotoba_server.importer.model.sources import Source
 
 __all__ = ["Layout", "layout_of"]
@@ -64,7 +64,7 @@ class Layout:
     notes: list[str]
 
 
-def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
+def layout_of(source: Source, head: Sequence[str]) -> Layout:
     """Detect the layout from ``head``, the first lines. Raises Unreadable."""
     options, notes = source.options, list[str]()
     skipped = options.skip_lines or 0
@@ -82,8 +82,8 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     dialect = _quoting(source, delimiter, body, notes)
     records = _uncommented(source, _records(body, replace(dialect, skips_spaces=True), skipped))
     top, header = _header(source, dialect, records, notes)
-    if not is_decoded("".join(header)) or "\0" in "".join(header):
-        raise Unreadable(f"the header is {text.why_invalid} text; give --encoding")
+    if "\0" in "".join(header):
+        raise Unreadable("the header has a zero byte; see --encoding")
     before = skipped if top is None else top.line + top.text.rstrip("\r\n").count("\n")
     if top is None and source.header is None:  # a bare edge list, perhaps below comments
         before = records[title_count(records)].line - 1

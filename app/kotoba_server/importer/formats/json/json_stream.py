@@ -2,23 +2,23 @@
 time with the standard library. Memory is bounded by the longest element.
 """
 
-import codecs
 import json
 import re
 from collections.abc import Iterator
 from typing import Any, Final, NoReturn
 
+from cluster_core.files.decoding import DecodedText
 from cluster_core.files.errors import Unreadable
-from cluster_core.files.lines import NO_UTF8, ROW_BYTES_MAX
+from cluster_core.files.lines import ROW_BYTES_MAX
 from cluster_core.files.unpacking import READ_ERRORS, Stream
-from cluster_core.graph.model.values import problem_of_text
 from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.importer.formats.text_files import decoded
 from kotoba_server.importer.model.content import Document
 from kotoba_server.importer.model.rows import BadRow
 
 __all__ = ["JsonStream", "read_python_json"]
 
-_PIECE_BYTES: Final = 64 << 10
+_PIECE_CHARACTERS: Final = 64 << 10
 _TOKEN_MAX: Final = 32
 """A number or keyword this close to the end of the buffer may be cut off."""
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
@@ -27,12 +27,12 @@ _decode: Final = json.JSONDecoder(parse_int=float, strict=False).raw_decode
 
 
 class JsonStream:
-    """A cursor in JSON: Unicode, unless ``encoding`` is given. Its methods raise Unreadable."""
+    """A cursor in JSON. Its methods raise Unreadable."""
 
     def __init__(self, stream: Stream, encoding: str | None = None) -> None:
         self._encoding = encoding
         self._stream = stream
-        self._decoder: codecs.IncrementalDecoder | None = None
+        self._content: DecodedText | None = None
         self._text = ""
         self._at = 0
         self._dropped = 0
@@ -101,7 +101,7 @@ class JsonStream:
         text = self.skip()
         value: Any
         try:
-            value = BadRow(line, NO_UTF8) if problem_of_text(text) else read_python_json(text)
+            value = read_python_json(text)
         except BadJson as error:
             value = BadRow(line, str(error))
         return Document(line, value, self._dropped + self._at)
@@ -128,14 +128,11 @@ class JsonStream:
         self._line_at(self._at)
         rest = self._text[self._at :]
         try:
-            piece = self._stream.read(max(_PIECE_BYTES, len(rest)))
-            if self._decoder is None:
-                found, given = json.detect_encoding(piece), self._encoding or ""
-                decoder = codecs.getincrementaldecoder(found if found.startswith(given) else given)
-                self._decoder = decoder("surrogateescape")
-            self._text = rest + self._decoder.decode(piece, not piece)
-        except (*READ_ERRORS, UnicodeError) as error:
+            self._content = self._content or decoded(self._stream, self._encoding)
+            piece = self._content.read(max(_PIECE_CHARACTERS, len(rest)))
+        except READ_ERRORS as error:
             raise Unreadable(f"cannot read on after line {self._line}: {error}") from None
+        self._text = rest + piece
         self._dropped += self._at
         self._at = self._counted = 0
         self._is_complete = not piece
