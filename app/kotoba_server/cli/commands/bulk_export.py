@@ -12,14 +12,13 @@ import orjson
 
 from cluster_core.graph.model.car import BadBlock
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing, write_errors
-from kotoba_server.cli.exports.delimited import DELIMITERS
 from kotoba_server.cli.exports.exporter import Exported, Exporter
 from kotoba_server.cli.exports.graph_tables import DelimitedTable, ParquetTable
 from kotoba_server.cli.exports.graphml import GraphMl
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.cli.exports.table_batches import TableBatch, batch_of_entities
-from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
+from kotoba_server.cli.exports.targets import DELIMITERS, GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials

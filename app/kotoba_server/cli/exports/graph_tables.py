@@ -11,9 +11,9 @@ from typing import Any, BinaryIO, ClassVar, Final
 from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.arrow import arrow_array
 from kotoba_client.values import value_from_json
-from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
 from kotoba_server.cli.exports.table_batches import TableBatch
+from kotoba_server.cli.exports.targets import Cell, row_writer
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.model.columns import PANDAS_INDEX
 
@@ -97,14 +97,15 @@ class DelimitedTable(_Table):
     def write(self, stream: BinaryIO, batches: Iterable[TableBatch]) -> None:
         columns = self._columns()
         header = [_header(name, kind, is_typed=kind != "string") for name, kind in columns.items()]
-        stream.write(line_of([*self._leading, *header], self._delimiter).encode())
+        write_row = row_writer(stream, self._delimiter)
+        write_row([*self._leading, *header])
         for batch in batches:
             for *leading, properties in zip(
                 *batch.leading_columns(), batch.properties, strict=True
             ):
                 cells = [_cell(value or None, "") for value in leading]
                 cells += [_cell(properties.get(name), kind) for name, kind in columns.items()]
-                stream.write(line_of(cells, self._delimiter).encode())
+                write_row(cells)
 
 
 def _needs_escape(text: str) -> bool:
@@ -115,9 +116,9 @@ def _is_plain_item(text: str) -> bool:
     return text == text.strip() != "" and _LIST_DELIMITER not in text and "\0" not in text
 
 
-def _cell(value: Any, kind: str) -> str | None:
-    if value is None:
-        return None
+def _cell(value: Any, kind: str) -> Cell:
+    if value is None or type(value) is int or type(value) is float:
+        return value
     if kind == JSON:
         return json_text(value)
     if kind == "escaped" and (value.startswith("'") or _needs_escape(value)):

@@ -10,9 +10,8 @@ import orjson
 from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.arrow import text_of
 from kotoba_client.cypher import row_from_json
-from kotoba_server.cli.exports.delimited import DELIMITERS, line_of
 from kotoba_server.cli.exports.spool import Spool
-from kotoba_server.cli.exports.targets import Target
+from kotoba_server.cli.exports.targets import DELIMITERS, Cell, Target, row_writer
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["write_result"]
@@ -39,20 +38,21 @@ def _delimited(
 ) -> list[str]:
     protected = 0
 
-    def cell(value: Any) -> str | None:
+    def cell(value: Any) -> Cell:
         nonlocal protected
         if type(value) is int or (type(value) is float and isfinite(value)):
-            return repr(value)
+            return value
         text = text_of(value)
         if text is None or not is_formula(text):
             return text
         protected += 1
         return f"'{text}"
 
-    stream.write(line_of(map(cell, columns), delimiter).encode())
+    write_row = row_writer(stream, delimiter)
+    write_row(list(map(cell, columns)))
     for rows in batches:
-        lines = (line_of(map(cell, row_from_json(row)), delimiter) for row in rows)
-        stream.write("".join(lines).encode())
+        for row in rows:
+            write_row(list(map(cell, row_from_json(row))))
     note = (
         f"{protected:,} field{'s' * (protected != 1)} got a leading apostrophe, so that "
         "spreadsheets run no formula; Parquet and NDJSON keep text unchanged"

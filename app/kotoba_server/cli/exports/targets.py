@@ -1,18 +1,33 @@
-"""Output targets: the format that a file name selects, and optional gzip compression."""
+"""Output targets: the format that a file name selects, gzip compression, and rows of CSV."""
 
+import csv
 import gzip
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import BinaryIO, Final, NamedTuple, cast
 
 from kotoba_server.cli.exports.atomic_files import STDOUT, Renames, is_special, replacing
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.command_errors import Misused
 
-__all__ = ["GRAPH_FORMATS", "STDOUT", "TABLE_FORMATS", "Target", "neo4j_target", "target_of"]
+__all__ = [
+    "DELIMITERS",
+    "GRAPH_FORMATS",
+    "STDOUT",
+    "TABLE_FORMATS",
+    "Cell",
+    "Target",
+    "neo4j_target",
+    "row_writer",
+    "target_of",
+]
 
+type Cell = str | int | float | None
+
+DELIMITERS: Final = {"csv": ",", "tsv": "\t"}
 TABLE_FORMATS: Final = ("csv", "tsv", "parquet", "ndjson")
 GRAPH_FORMATS: Final = (*TABLE_FORMATS, "graphml")
 
@@ -80,3 +95,16 @@ def target_of(name: str, format: str | None, allowed: Sequence[str]) -> Target:
     if chosen == "parquet" and name == STDOUT and sys.stdout.isatty():
         raise Misused("Parquet is binary; name a file, or redirect stdout")
     return Target(name, chosen)
+
+
+def row_writer(stream: BinaryIO, delimiter: str) -> Callable[[list[Cell]], int]:
+    """Return a function that writes a row of CSV in UTF-8, and returns its size in bytes.
+
+    All text is quoted. As in PostgreSQL, null is an empty field, and an empty string is ``""``.
+    """
+    encoder = SimpleNamespace(write=lambda line: stream.write(line.encode()))
+    writer = csv.writer(
+        encoder, delimiter=delimiter, lineterminator="\n", quoting=csv.QUOTE_STRINGS
+    )
+    # A lone null would be an empty line, which readers skip.
+    return lambda cells: writer.writerow([""] if cells == [None] else cells)

@@ -21,7 +21,6 @@ from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal.types import DateTime, Temporal
 from cluster_core.graph.model.values import Scalar, Value
-from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.neo4j.conversion import Conversion
 from kotoba_server.cli.exports.neo4j.index_keys import IndexKeys
 from kotoba_server.cli.exports.neo4j.literals import (
@@ -32,6 +31,7 @@ from kotoba_server.cli.exports.neo4j.literals import (
     zone_of,
 )
 from kotoba_server.cli.exports.spool import Spool
+from kotoba_server.cli.exports.targets import row_writer
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.progress import Meter
 
@@ -126,15 +126,14 @@ class AdminFiles:
     def finish(self, schema: str, meter: Meter) -> None:
         headers = self._nodes.finish() | self._edges.finish()
         self._script.write(schema.encode())
-        streams = {name: self._open(name) for name in headers}
+        writers = {name: row_writer(self._open(name), ",") for name in headers}
         for name, header in headers.items():
-            streams[name].write(line_of(header, ",").encode())
+            writers[name]([*header])
         buffer_bytes = _BUFFER_BYTES_MIN
         for rows in self._spool.batches(meter, "writing"):
             for name, cells in rows:
-                line = line_of(cells + [None] * (len(headers[name]) - len(cells)), ",").encode()
-                buffer_bytes = max(buffer_bytes, 2 * len(line))
-                streams[name].write(line)
+                size = writers[name](cells + [None] * (len(headers[name]) - len(cells)))
+                buffer_bytes = max(buffer_bytes, 2 * size)
         files = (f"--{name.partition('-')[0]}={name}" for name in headers)
         arguments = (*files, *_OPTIONS, f"--read-buffer-size={buffer_bytes}")
         self._open("import.args").write("".join(f"{line}\n" for line in arguments).encode())
