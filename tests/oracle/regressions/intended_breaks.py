@@ -22,10 +22,11 @@ class Break(NamedTuple):
 
 
 BREAKS: Final[tuple[Break, ...]] = (
-    Break("RETURN toInteger('-9223372036854775808.5')", "toInteger"),
+    Break("RETURN toInteger('-9223372036854775809.0')", "toInteger"),
     Break("RETURN toInteger('٩٢٢٣٣٧٢٠٣٦٨٥٤٧٧٥٨٠٨')", "toInteger"),
     Break("SHOW FUNCTIONS", "SHOW FUNCTIONS"),
     Break("SHOW PROCEDURES", "SHOW PROCEDURES"),
+    Break("import cp1252.csv", "--encoding"),
 )
 
 
