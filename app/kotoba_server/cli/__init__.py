@@ -25,9 +25,6 @@ __all__ = ["Used", "client", "run", "server", "used"]
 _FROM_WITHIN: Final = re.compile("Value error, |, unable to parse string as an? [a-z]+")
 """Fragments of underlying errors that are removed from Typer's messages."""
 
-_UsageError: Final[Any] = getattr(typer, "TyperException", None) or typer.BadParameter.__mro__[2]
-"""Before 0.27.2, Typer does not export the base of its errors, which is ``ClickException``."""
-
 
 def server() -> None:
     """The entry point of ``kotoba-cluster``."""
@@ -55,7 +52,7 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     prepare()
     try:
         code = app(arguments, prog_name=name, standalone_mode=False)
-    except _UsageError as error:
+    except typer.TyperException as error:
         told = _FROM_WITHIN.sub("", error.format_message()).rstrip(".")
         return _complain(name, _with_example(told, used(app, name, arguments)), error.exit_code)
     except Misused as error:

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, RedirectResponse, Response
+from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
 from kotoba_server.gateway.access.origin_checks import guards
 from kotoba_server.gateway.access.proxies import public_prefix
-from kotoba_server.gateway.static_folder import StaticFolder
 
 if TYPE_CHECKING:
     from fastapi import FastAPI
@@ -54,7 +54,7 @@ def add_dashboard(api: FastAPI) -> None:
     api.mount(f"{DASHBOARD}/", _Files(directory=PAGE, check_dir=False), name="dashboard-files")
 
 
-class _Files(StaticFolder):
+class _Files(StaticFiles):
     async def check_config(self) -> None:
         """Tolerate a missing folder: every file is then a 404."""
 

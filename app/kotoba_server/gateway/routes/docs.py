@@ -10,12 +10,12 @@ from typing import Final
 from fastapi import FastAPI, Request, Response
 from fastapi.openapi.docs import get_redoc_html, get_swagger_ui_html
 from fastapi.responses import HTMLResponse
+from fastapi.staticfiles import StaticFiles
 
 from kotoba_server.gateway.access.origin_checks import page_headers
 from kotoba_server.gateway.access.proxies import public_prefix
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.schemas.asyncapi import asyncapi_document
-from kotoba_server.gateway.static_folder import StaticFolder
 
 __all__ = ["add_docs"]
 
@@ -45,7 +45,7 @@ def add_docs(api: FastAPI) -> None:
     async def asyncapi() -> Response:
         return to_fastapi(json_response(await asyncio.to_thread(asyncapi_document)))
 
-    static = StaticFolder(directory=str(files("fastapi_offline") / "static"))
+    static = StaticFiles(directory=str(files("fastapi_offline") / "static"))
     api.mount(STATIC, static, name="docs-static")
 
     @api.get("/docs", include_in_schema=False)

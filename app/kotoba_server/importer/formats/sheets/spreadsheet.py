@@ -5,11 +5,11 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import python_calamine
 from python_calamine import (
     CalamineError,
     CalamineSheet,
     CalamineWorkbook,
+    MergedCellsNotSupported,
     PasswordError,
     SheetTypeEnum,
     SheetVisibleEnum,
@@ -73,13 +73,10 @@ def _load(path: Path, stamp: object, name: str | None) -> _Sheet:
 
 def _cells(book: CalamineWorkbook, name: str) -> tuple[CalamineSheet, list[_Range]]:
     """Return a sheet, and its merged cells."""
-    if not hasattr(python_calamine, "MergedCellsNotSupported"):  # older releases always load them
-        cells = book.get_sheet_by_name(name)
-        return cells, cells.merged_cell_ranges or []
     try:
         cells = book.get_sheet_by_name(name, load_merged_cells=True)
         return cells, cells.merged_cell_ranges or []
-    except python_calamine.MergedCellsNotSupported:  # OpenDocument
+    except MergedCellsNotSupported:  # OpenDocument
         return book.get_sheet_by_name(name, load_merged_cells=False), []
 
 
