@@ -28,7 +28,6 @@ from cluster_core.catalog.database_table import DEFAULT_NAME, SYSTEM_NAME, folde
 from cluster_core.catalog.databases import Databases, not_found
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.versioning import versions
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, RetryError, TooLarge
 
 __all__ = ["Aliases"]
@@ -49,12 +48,10 @@ class Aliases:
         meta: MetaGroup,
         credentials: CredentialTable,
         databases: Databases,
-        cluster_version: Callable[[], int],
     ) -> None:
         self._meta = meta
         self._credentials = credentials
         self._databases = databases
-        self._cluster_version = cluster_version
         credentials.alias_validator = self._validator
 
     # Lookups in the local copy, which may be stale.
@@ -131,7 +128,6 @@ class Aliases:
     async def _change(
         self, name: str, change: Callable[[Alias | None], Alias | None], deadline: float
     ) -> bool:
-        versions.require_version(self._cluster_version(), versions.ALIASES, "an alias")
 
         def changed(_before: Credentials) -> Accounts:
             aliases = {**self.known, name: change(self.known.get(name))}

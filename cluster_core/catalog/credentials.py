@@ -224,10 +224,9 @@ class Alias(msgspec.Struct, array_like=True, frozen=True, order=True):
 
 
 class Accounts(msgspec.Struct, array_like=True, frozen=True):
-    """The credentials that need cluster version 9.
+    """Users, roles, aliases, and the API keys that are limited to databases.
 
-    They are stored and sent apart from the other keys. An older release ignores them all, so it
-    cannot mistake a limited key for an unlimited one.
+    They are stored and sent apart from the unlimited keys.
     """
 
     users: Annotated[tuple[User, ...], Meta(max_length=2 * USERS_MAX)] = ()

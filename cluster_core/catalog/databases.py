@@ -45,7 +45,6 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.common.versioning import versions
 from cluster_core.errors import (
     AlreadyExists,
     InvalidRequest,
@@ -256,7 +255,6 @@ class Databases:
             raise _invalid("partitions", f"a database has 1 to {PARTITIONS_MAX:,} partitions")
         if name == DEFAULT_NAME:
             raise _exists(self.default)
-        self._require_version()
         request = _Create(name, partition_count, state, self._clock.now())
         created = await self._repeat(lambda: self._meta.ask(_CREATE, request, deadline), deadline)
         await self._await_leaders(created, deadline)
@@ -264,7 +262,6 @@ class Databases:
 
     async def set_state(self, database: DatabaseId, state: LiveState, deadline: float) -> None:
         """Change the state of a live database other than ``neo4j``. Raises NotFound."""
-        self._require_version()
         request = _SetState(database, state)
         await self._repeat(lambda: self._meta.ask(_SET_STATE, request, deadline), deadline)
         await self.catch_up(deadline)
@@ -315,10 +312,6 @@ class Databases:
             if not self._router.may_try_again(deadline):
                 raise unknown
             await asyncio.sleep(RETRY_DELAY_S)
-
-    def _require_version(self) -> None:
-        current = self._router.cluster_version()
-        versions.require_version(current, versions.DATABASES, "a second database")
 
     async def _await_leaders(self, created: _Created, deadline: float) -> None:
         """Make all connected servers apply a creation, and wait for the elections."""
@@ -419,7 +412,6 @@ class Databases:
     def _new_row(
         self, peer: NodeId, request: _Create, evaluation: Evaluation, *, is_mirror: bool = False
     ) -> DatabaseRow:
-        self._require_version()
         name, named = valid_name(request.name), self._table.named
         if request.state == "online":
             _require_writable(evaluation)

@@ -5,13 +5,11 @@ server discards them even if it was down from the verdict until the repair. The 
 the replica no longer serves, and before it is rebuilt. Raising it twice does no harm.
 """
 
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.common.versioning import versions
 from cluster_core.errors import StorageDamaged
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.storage import keys
@@ -25,9 +23,8 @@ _RECORD: Final = Method("divergences.record", EMPTY, EMPTY)
 class Divergences:
     """Reads and raises the count."""
 
-    def __init__(self, meta: MetaGroup, cluster_version: Callable[[], int]) -> None:
+    def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta
-        self._cluster_version = cluster_version
         self._count = 0
         self._read_at = -1
         """The applied index at which the count was read."""
@@ -42,9 +39,8 @@ class Divergences:
         return self._count
 
     async def record(self, deadline: float) -> None:
-        """Raise the count, if the cluster's version has one. Raises a KotobaError."""
-        if self._cluster_version() >= versions.DIVERGENCE_COUNT:
-            await self._meta.ask(_RECORD, None, deadline)
+        """Raise the count. Raises a KotobaError."""
+        await self._meta.ask(_RECORD, None, deadline)
 
     async def _serve_record(self, peer: NodeId, request: None) -> None:
         replica, evaluation = self._meta.leading()

@@ -24,7 +24,6 @@ from cluster_core.common.hlc import HybridClock, first_of_ms
 from cluster_core.common.reports.status import RestoreStatus
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.common.versioning.versions import CLONES, require_version
 from cluster_core.errors import HistoryLost, OutcomeUnknown, Unavailable
 from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Manifest, Span
@@ -76,7 +75,6 @@ class Clones:
         clock: HybridClock,
         *,
         cluster_id: str,
-        cluster_version: Callable[[], int],
         credentials: Callable[[float], Awaitable[Credentials]],
     ) -> None:
         self._meta = meta
@@ -86,7 +84,6 @@ class Clones:
         self._planner = planner
         self._clock = clock
         self._cluster_id = cluster_id
-        self._cluster_version = cluster_version
         self._credentials = credentials
         self._pins.release_rules.append(self._is_released)
         meta.serve(_CLONE, self._serve_clone)
@@ -103,7 +100,6 @@ class Clones:
 
         A repeated request is refused: the running clone may lack writes acknowledged since.
         """
-        require_version(self._cluster_version(), CLONES, "a clone")
         request = _CloneRequest(source, valid_name(name), as_of, partition_count)
         return (await self._meta.ask(_CLONE, request, deadline)).status()
 

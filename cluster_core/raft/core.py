@@ -275,19 +275,16 @@ class Raft:
     # -- Requests of the host --------------------------------------------------------------------
 
     def tick(
-        self,
-        following: Collection[ReplicaId] = (),
-        absent: Collection[ReplicaId] = (),
-        sends_level: bool = False,
+        self, following: Collection[ReplicaId] = (), absent: Collection[ReplicaId] = ()
     ) -> None:
         """Advance the logical clock by one tick of ``tick_ms``.
 
         The arguments matter only on a leader. ``following`` are the members that recently confirmed
         this leader and term through coalesced heartbeats (:meth:`hear_leader`). ``absent`` are the
-        unreachable members. ``sends_level`` is True if those heartbeats carry :attr:`level`.
+        unreachable members. Those heartbeats must carry :attr:`level`.
         """
         if self.role is Role.LEADER:
-            self._leadership.tick(following, absent, sends_level)
+            self._leadership.tick(following, absent)
             self.level = self._leadership.level
             if self._leadership.resigned:
                 self.step_down()

@@ -199,16 +199,14 @@ class Leadership:
 
     # -- The clock (D §6.2, §3.10) ---------------------------------------------------------------
 
-    def tick(
-        self, following: Collection[ReplicaId], absent: Collection[ReplicaId], sends_level: bool
-    ) -> None:
+    def tick(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> None:
         """Advance the heartbeat, CheckQuorum and transfer timers; see :meth:`Raft.tick`."""
         self._heartbeat_elapsed += 1
         is_due = self._heartbeat_elapsed >= self._config.heartbeat_ticks
         if is_due:
             self._heartbeat_elapsed = 0
             self.level = self._level()
-            self.is_quiescent = self._may_quiesce(following, absent, sends_level)
+            self.is_quiescent = self._may_quiesce(following, absent)
         if self.is_quiescent:
             self.commit_untold = False
             for peer in self._peers.others:
@@ -232,9 +230,7 @@ class Leadership:
             for peer in self._peers.others:
                 peer.beat()
 
-    def _may_quiesce(
-        self, following: Collection[ReplicaId], absent: Collection[ReplicaId], sends_level: bool
-    ) -> bool:
+    def _may_quiesce(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> bool:
         """True if the group may quiesce.
 
         The whole log must be committed. The reachable members must form a quorum, and each must
@@ -250,7 +246,7 @@ class Leadership:
         if configuration.vote_result(votes) is not VoteResult.WON:
             return False
         # A learner's server may get a coalesced heartbeat only every few ticks.
-        needs_round = not sends_level or self.level < committed or bool(configuration.learners)
+        needs_round = self.level < committed or bool(configuration.learners)
         if needs_round and (committed, self.level) != self._announced:
             self._announced, self._announced_round = (committed, self.level), self.reads.mark()
         round_ = self._announced_round if needs_round else 0

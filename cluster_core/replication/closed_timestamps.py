@@ -242,11 +242,7 @@ class ClosedTimestamps:
                 if peer in replica.members.values()
             ]
             if announcements:
-                self.tell(peer, announcements)
-
-    def tell(self, peer: NodeId, closed: list[Announcement]) -> None:
-        """Announce closed timestamps outside a coalesced heartbeat."""
-        self._rpc.tell(peer, "closed", _encode(closed))
+                self._rpc.tell(peer, "closed", _encode(announcements))
 
     def announcements(self, groups: Iterable[GroupId]) -> list[Announcement]:
         return [

@@ -38,7 +38,6 @@ from cluster_core.common.ports import RAFT, Engine, Random
 from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.scheduling.supervision import report_failure, spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, title_of
-from cluster_core.common.versioning.versions import RANGE_CHECKS
 from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT, Entry
@@ -46,7 +45,7 @@ from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import PeerRpc
-from cluster_core.replication.range_digest import WHOLE_GROUP, RangeDigest, encode_range
+from cluster_core.replication.range_digest import RangeDigest, encode_range
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 
@@ -122,9 +121,7 @@ class ConsistencyChecker:
         rebuild: Callable[[Replica, ReplicaId], None],
         publish: Callable[[EventType, NodeId, GroupId], None],
         record: Callable[[float], Awaitable[None]],
-        cluster_version: Callable[[], int],
     ) -> None:
-        self._cluster_version = cluster_version
         self._host = host
         self._rpc = rpc
         self._engine = engine
@@ -249,9 +246,8 @@ class ConsistencyChecker:
                 self._due[group] = now + interval * self._random.uniform(0.5, 1.0)
         if min(self._due.values(), default=math.inf) > now:
             return
-        has_ranges = self._cluster_version() >= RANGE_CHECKS
         running = {group for group, replica in replicas.items() if replica.comparing}
-        if running & self._due.keys() if has_ranges else running:
+        if running & self._due.keys():
             return
         for group in sorted(self._due, key=self._due.__getitem__):
             if self._due[group] > now:
@@ -259,9 +255,7 @@ class ConsistencyChecker:
             overdue = replicas.get(group)
             if overdue is not None and overdue.raft.refusal() is None:
                 self._due[group] = now + interval
-                overdue.raft.propose(
-                    self._next_range(group) if has_ranges else WHOLE_GROUP, CHECKPOINT
-                )
+                overdue.raft.propose(self._next_range(group), CHECKPOINT)
                 self._host.mark(overdue)
                 return
 

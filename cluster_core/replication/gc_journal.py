@@ -6,13 +6,12 @@ other partitions.
 
 A replica notes the versions that it applies, in the same batch. The journal is *complete* if it
 names every key that has a tombstone or several versions, or a prefix of that key. A full pass makes
-it so, and sets a marker. An earlier release keeps no journal, so the marker is not set while one
-may still open the store.
+it so, and sets a marker. A store from before format 10 has neither, and gets that pass first.
 
 A restore or bulk import begins with an empty partition, and the leader lists the garbage of each
 SST file as it writes it. A snapshot brings the sender's journal and marker with its data. Whatever
-adds versions without noting them must clear the marker: a salvage, and a snapshot or load in which
-an earlier release may take part.
+adds versions without noting them must clear the marker: a salvage, and a snapshot or load that
+was begun before format 12.
 """
 
 from bisect import bisect
@@ -146,6 +145,6 @@ def begin_load(batch: Batch, group: GroupId, turn: int) -> None:
 
 
 def end_load(engine: Engine, batch: Batch, group: GroupId, turn: int) -> None:
-    """Clear a marker that predates the load: an earlier release may have ingested its files."""
+    """Clear a marker that predates the load: before format 12, a load listed no garbage."""
     if engine.get(RAFT, keys.journal_marker(group)) != _encode(turn):
         batch.delete(RAFT, keys.journal_marker(group))

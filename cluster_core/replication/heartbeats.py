@@ -25,7 +25,7 @@ third tick. That applies to most pairs in a large cluster.
 Beats may be lost: each carries the full state, or refers to a table that the receiver has.
 
 A group is quiescent again at the first tick after a write. It needs a round of heartbeats first
-only if a member lags or is a learner, or below cluster version 9.
+only if a member lags or is a learner.
 """
 
 from collections.abc import Callable, Set
@@ -36,7 +36,6 @@ import msgspec
 
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import LEVELS_IN_BEATS
 from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.host import Heard, ReplicationHost
@@ -109,7 +108,6 @@ class CoalescedHeartbeats:
         closed: ClosedTimestamps,
         subscriptions: Subscriptions,
         *,
-        cluster_version: Callable[[], int],
         first_number: int,
         asked: Callable[[int], None],
         heard: Callable[[NodeId, int, Timestamp], None],
@@ -121,8 +119,6 @@ class CoalescedHeartbeats:
         self._closed = closed
         self._subscriptions = subscriptions
         self._led = LedGroups(host)
-        self._cluster_version = cluster_version
-        self._sends_levels = False
         self._number = first_number
         self._asked = asked
         self._heard = heard
@@ -174,7 +170,7 @@ class CoalescedHeartbeats:
                 here = self._tables.at(node, replica.group)
                 if here is not None and (here.replica, here.term) == (other, term):
                     following.append(other)
-        return following, absent, self._sends_levels
+        return following, absent
 
     def _recent_clocks(self) -> dict[NodeId, Timestamp]:
         """The clocks of the peers that acknowledged a recent beat and whose table is known."""
@@ -218,8 +214,7 @@ class CoalescedHeartbeats:
         self._check_peers()
         self._subscriptions.tick()
         self._host.pacer.note_requests(self._rpc.node_id, self._host.pacer.requests)
-        self._sends_levels = self._sends_levels or self._cluster_version() >= LEVELS_IN_BEATS
-        self._led.update(lists_quiescent=self._sends_levels)
+        self._led.update()
         quiescent_closed = self._quiescent_acknowledged()
         self._closed.close_led(self._led, self.acknowledged, quiescent_closed)
         if not self._clock.is_covered(self._clock.latest):
@@ -228,8 +223,7 @@ class CoalescedHeartbeats:
         self._cached_clocks = None
         self._asked(self._number)
         version, closed = self._tables.look(), self._closed.announcements(self._led.active)
-        active = self._led.active.items() if self._sends_levels else ()
-        levels = {group: replica.raft.level for group, replica in active}
+        levels = {group: replica.raft.level for group, replica in self._led.active.items()}
         for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
                 self._sent[peer] = self._number
@@ -256,9 +250,6 @@ class CoalescedHeartbeats:
         if omitted := self._subscriptions.omitted(peer):
             closed = [announcement for announcement in closed if announcement[0] not in omitted]
             levels = {group: level for group, level in levels.items() if group not in omitted}
-        if not self._sends_levels and peer not in self._recent_clocks():
-            # The peer may run an older release without coalesced heartbeats.
-            self._closed.tell(peer, closed)
         last = self._last_beats.get(peer)
         heard, known = (0, 0) if last is None else (last.number, last.known)
         beat = _Beat(

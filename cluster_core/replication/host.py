@@ -32,7 +32,7 @@ USUAL_LATENESS_S: Final = 0.003
 SLACK_TURNS: Final = 16
 """An exchange between servers waits for a core about so many times."""
 
-Heard = tuple[Collection[ReplicaId], Collection[ReplicaId], bool]
+Heard = tuple[Collection[ReplicaId], Collection[ReplicaId]]
 
 
 def slack_for(lateness_s: float) -> float:
@@ -69,7 +69,7 @@ class ReplicationHost(FlushLoop):
             on_storage_failed=on_storage_failed,
             memory=memory,
         )
-        self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), (), False)
+        self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
         """Returns the arguments of :meth:`Raft.tick` for a led group."""
         self.on_tick: Callable[[], None] = lambda: None
         """Called after the groups' ticks, so that reads started there share the heartbeat round."""

@@ -30,14 +30,14 @@ class LedGroups:
         self.active: Final[dict[GroupId, Replica]] = {}
         """All others, including quiescent ones whose mode or level needs individual treatment."""
 
-    def update(self, *, lists_quiescent: bool) -> None:
+    def update(self) -> None:
         """Classify the groups that may have changed. Call it in the turn that uses the result."""
         changes: dict[GroupId, int | None] = {}
         for group in sorted(self._watch.take().union(self.active)):
             replica, index = self._watch.replicas.get(group), None
             self.active.pop(group, None)
             if replica is not None and replica.evaluation is not None:
-                if lists_quiescent and _shares_closed_timestamp(replica):
+                if _shares_closed_timestamp(replica):
                     index = replica.applied
                 else:
                     self.active[group] = replica

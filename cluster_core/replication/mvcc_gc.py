@@ -34,7 +34,6 @@ from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
-from cluster_core.common.versioning.versions import GC_JOURNAL
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.records import is_first_version, record_version
 from cluster_core.replication import gc_journal
@@ -371,12 +370,10 @@ class MvccGarbageCollector:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        cluster_version: Callable[[], int],
         needs_history: Callable[[GroupId], bool],
     ) -> None:
         """``needs_history`` tells whether this server must not advance a threshold yet."""
         self._needs_history = needs_history
-        self._cluster_version = cluster_version
         self._host = host
         self._closed = closed
         self._engine = engine
@@ -455,7 +452,7 @@ class MvccGarbageCollector:
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 self._note_deleted(collection.collected)
-                if is_full and self._cluster_version() >= GC_JOURNAL:
+                if is_full:
                     self._mark_journal_complete(replica.group)
                 return
             estimate_s = STEP_S * min(1.0, _STEP_MIN + collection.looked_at / STEP_PAIRS)

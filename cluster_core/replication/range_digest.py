@@ -24,7 +24,7 @@ from cluster_core.storage import keys
 __all__ = ["WHOLE_GROUP", "RangeDigest", "encode_range"]
 
 WHOLE_GROUP: Final = b"compare"
-"""The checkpoint entry for all keys of a group, hashed as in releases before 0.8.0."""
+"""The checkpoint entry for all keys of a group. Only logs from before format 12 have it."""
 
 PAIR_S: Final = 1.1e-6
 BYTE_S: Final = 3e-9

@@ -419,7 +419,10 @@ def _convert_server(old: _OldStore, new: RocksEngine) -> InitialCluster | None:
     """Convert the identity, the clock and the founding. Return None if no cluster was founded."""
     _, name, store_id = _decode_identity(old.get(RAFT, _IDENTITY) or b"")
     ceiling = old.get(RAFT, CEILING_KEY) or bytes(_TIME)
-    records = {_IDENTITY: msgspec.msgpack.encode((name, store_id)), CEILING_KEY: ceiling}
+    records = {
+        _IDENTITY: msgspec.msgpack.encode((name, store_id)),
+        CEILING_KEY: ceiling,
+    }
     stored = {key: old.get(RAFT, key) for key in (_PROPOSED, _FOUNDED)}
     foundings = {key: _convert_initial_cluster(value) for key, value in stored.items() if value}
     records |= {key: msgspec.msgpack.encode(one) for key, one in foundings.items()}

@@ -3,7 +3,6 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial
-from operator import attrgetter
 
 from cluster_core.catalog.access.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.access.credential_table import CredentialTable
@@ -255,7 +254,7 @@ class Subsystems(ABC):
             self.host,
             self.rpc,
             self.tables,
-            partial(attrgetter("members.cluster_version"), self.member_directory),
+            lambda: self.member_directory.protocols.oldest,
             Partitions(0, self.initial_cluster.partition_count),
         )
         self.replica_tables = ReplicaTables(self.host, first_number, self.router.learn_led)
@@ -266,7 +265,6 @@ class Subsystems(ABC):
             self.replica_tables,
             self.closed,
             subscriptions,
-            cluster_version=self.router.cluster_version,
             first_number=first_number,
             asked=self.staleness_bound.ask,
             heard=self.staleness_bound.hear,
@@ -276,14 +274,13 @@ class Subsystems(ABC):
         """Create the meta group and its tables of credentials, members and placements."""
         clock, config = self.clock, self.config
         meta = self.meta = MetaGroup(self.router, clock, config)
-        self.divergences = Divergences(meta, self.router.cluster_version)
+        self.divergences = Divergences(meta)
         initial = self.initial_cluster
         self.credentials = CredentialTable(
             meta,
             config.keys,
             Credentials(initial_keys(initial.admin_key), initial_accounts(initial.first_user)),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
-            self.router.cluster_version,
             initial_keys(config.keys.admin) if config.keys.admin_is_owner else (),
             restricted_writes="restricted-writes" in config.limits.neo4j_behaviours,
         )
@@ -332,7 +329,6 @@ class Subsystems(ABC):
             self.random,
             config.replication,
             self.initial_cluster.cluster_id,
-            self.router.cluster_version,
         )
         self._local_replicas = LocalReplicas(
             self.host,
@@ -350,7 +346,6 @@ class Subsystems(ABC):
             self.outgoing.rebuild,
             self.events.replica_changed,
             self.divergences.record,
-            self.router.cluster_version,
         )
 
     def _wire_database_catalog(self, meta: MetaGroup) -> None:
@@ -375,9 +370,7 @@ class Subsystems(ABC):
             place=lambda groups: self.rebalancer.found(groups),  # noqa: PLW0108
             follow=local.follow,
         )
-        self.aliases = Aliases(
-            meta, self.credentials, self.database_catalog, self.router.cluster_version
-        )
+        self.aliases = Aliases(meta, self.credentials, self.database_catalog)
         self.placements.on_dropped.append(self._forget_groups)
         self.compatibility = Compatibility(
             meta, self.members, self.member_directory, self.database_catalog
@@ -472,7 +465,6 @@ class Subsystems(ABC):
     def _wire_restores(self, meta: MetaGroup) -> None:
         planner = RestorePlanner(
             self.initial_cluster.cluster_id,
-            self.router.cluster_version,
             self.targets,
             self.credentials,
             self.compatibility,
@@ -514,7 +506,6 @@ class Subsystems(ABC):
             self.new_databases.planner,
             self.clock,
             cluster_id=self.initial_cluster.cluster_id,
-            cluster_version=self.router.cluster_version,
             credentials=self.credentials.read,
         )
 
@@ -522,8 +513,7 @@ class Subsystems(ABC):
         """Create MVCC garbage collection and the transaction sweep."""
         engine, clock, config = self.engine, self.clock, self.config
         self._retention = MvccGarbageCollector(
-            *(self.host, self.closed, engine, clock, config),
-            *(self.router.cluster_version, self.databases.needs_history),
+            self.host, self.closed, engine, clock, config, self.databases.needs_history
         )
 
         def count_of(group: GroupId) -> int:

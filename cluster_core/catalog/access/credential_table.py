@@ -35,7 +35,6 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.common.versioning import versions
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
@@ -118,7 +117,6 @@ class CredentialTable:
         config: KeyConfig,
         founded: Credentials,
         age_ms: Callable[[], int | None],
-        cluster_version: Callable[[], int],
         local_keys: tuple[ApiKey, ...] = (),
         *,
         restricted_writes: bool = False,
@@ -128,7 +126,6 @@ class CredentialTable:
         self._trusted_s = config.trusted_ms / 1000
         self._stay_open = config.stay_open
         self._age_ms = age_ms
-        self._cluster_version = cluster_version
         self._founded = Table(0, founded.keys, founded.accounts)
         self._applied = -1
         """The meta group's applied index that ``_table`` reflects."""
@@ -267,15 +264,6 @@ class CredentialTable:
         table = self._table
         return self._founded.credentials.is_open and bool(table.accounts.users) and not table.keys
 
-    def require_accounts(self) -> None:
-        """Raise InvalidRequest while an older server, which would drop accounts, is a member."""
-        feature = "a user, a role or a key that is limited to databases"
-        versions.require_version(self._cluster_version(), versions.ACCOUNTS, feature)
-
-    @property
-    def keeps_uids(self) -> bool:
-        return self._cluster_version() >= versions.USER_UIDS
-
     async def change_accounts(
         self, change: Callable[[Credentials], Accounts], deadline: float
     ) -> bool:
@@ -283,7 +271,6 @@ class CredentialTable:
 
         ``change`` runs again whenever another change came first, so one of them always succeeds.
         """
-        self.require_accounts()
         async with self._swapping:
             while True:
                 before = await self.read(deadline)
@@ -291,13 +278,9 @@ class CredentialTable:
                 if swap.accounts == self.listed_accounts:
                     return False
                 if self.stays_open and (swap.accounts.users or self._table.inert_users):
-                    feature = "a user on a server that stays open"
-                    versions.require_version(self._cluster_version(), versions.INERT_USERS, feature)
                     swap = _Swap(
                         swap.version, replace(swap.accounts, users=()), swap.accounts.users
                     )
-                if (needed := swap.accounts.needed_version) > before.accounts.needed_version:
-                    versions.require_version(self._cluster_version(), needed, "this privilege")
                 if (table := await self._meta.ask(_SWAP, swap, deadline)) is not None:
                     self.learn(table)
                     return True
@@ -357,7 +340,7 @@ class CredentialTable:
     def adopt(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
         """Add the credentials of another cluster, as part of ``draft``. Ours win a conflict."""
         before = self._newest(evaluation)
-        after = self._storable(others).overlaid(before.credentials)
+        after = others.overlaid(before.credentials)
         is_larger = len(after.labels()) > len(before.credentials.labels())
         if is_larger and _keeps_invariants(before.credentials, after):
             _write(draft, evaluation, before, after)
@@ -396,7 +379,6 @@ class CredentialTable:
         Local aliases go, since they could hide the primary's databases.
         """
         before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
-        others = self._storable(others)
         labels = _labels_of(others)
         own = Credentials(before.keys, replace(before.accounts, aliases=()))
         after = own.overlaid(others, dropping=lent.decode().split())
@@ -416,9 +398,6 @@ class CredentialTable:
     def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
         """Mark all credentials as borrowed, so that the new primary controls their revocation."""
         draft.put(_BORROWED_KEY, _labels_of(self._newest(evaluation).credentials))
-
-    def _storable(self, others: Credentials) -> Credentials:
-        return others if self._cluster_version() >= versions.ACCOUNTS else Credentials(others.keys)
 
     def _newest(self, evaluation: Evaluation) -> Table:
         value = evaluation.plain(keys.state(META_GROUP, _TABLE))

@@ -180,7 +180,7 @@ class Users:
         home = None if home is None else _database_name(home)
         hashed = await self._hash(password, client)
         uid = USER_PREFIX + ":" + sha256(hashed.salt).hexdigest()[:32]  # no name has a colon
-        user = User(name, hashed, (), must_change_password, is_suspended, home, self._kept(uid))
+        user = User(name, hashed, (), must_change_password, is_suspended, home, uid)
         is_first = False
 
         def create(draft: _Draft) -> None:
@@ -281,7 +281,7 @@ class Users:
             nonlocal renamed
             if name in draft.users or not if_exists:
                 user = draft.user(name)
-                uid = user.uid or self._kept(USER_PREFIX + name)
+                uid = user.uid or USER_PREFIX + name
                 renamed = replace(user, name=new_name, uid=uid)
                 draft.add_user(renamed)
                 del draft.users[name]
@@ -419,12 +419,8 @@ class Users:
 
     async def _hash(self, password: str, client: ClientInfo | None) -> PasswordHash:
         require_valid_password(password)
-        self._table.require_accounts()
         salt = self._random.randbytes(SALT_BYTES)
         return await self._hasher.hash(password, salt, self._cost, source_of(_host_of(client)))
-
-    def _kept(self, uid: str) -> str:
-        return uid if self._table.keeps_uids else ""
 
     def _continue_as(self, client: ClientInfo, name: str, password: PasswordHash) -> None:
         principal = self._table.principals(may_be_old=True).of_user(name)

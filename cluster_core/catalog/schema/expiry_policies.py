@@ -18,7 +18,6 @@ from cluster_core.catalog.schema.indexes import APPLIED_POLL_S, IndexTable
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import EXPIRY, require_version
 from cluster_core.errors import NotFound
 from cluster_core.graph.indexes.definitions import (
     ExpiryMs,
@@ -64,7 +63,6 @@ class ExpiryPolicies:
 
     async def change(self, index: int, after_ms: int | None, deadline: float) -> None:
         """Set the policy of a ready index, or remove it with None. Raises NotFound."""
-        require_version(self._router.cluster_version(), EXPIRY, "an expiry policy")
         changed = await self._meta.ask(_CHANGE, _Change(index, after_ms), deadline)
         until = within(_APPLIED_WAIT_S)
         while self._indexes.cache().by_id.get(index) != changed and now() < until:  # noqa: ASYNC110

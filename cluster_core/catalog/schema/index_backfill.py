@@ -47,7 +47,6 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId
-from cluster_core.common.versioning.versions import RANGE_DROPS, TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -176,7 +175,7 @@ class IndexBackfill:
         enforced = [it for it in dropped if any(one.enforces(it.id) for one in partitions)]
         in_use: set[int] = set()
         unique = list(filter(has_node_keys, enforced))
-        if unique and self._router.cluster_version() >= TWO_STEP_DROPS:
+        if unique:
             await _each(partitions, lambda one: one.retire(unique), STARTING_MAX)
             self._announce()
             ids = sorted(one.id for one in unique)
@@ -188,8 +187,7 @@ class IndexBackfill:
 
     async def _drop_all(self) -> None:
         if dropped := self._dropped():
-            by_range = self._router.cluster_version() >= RANGE_DROPS
-            await _each(self._led(), lambda one: one.drop(dropped, by_range=by_range), GROUPS_MAX)
+            await _each(self._led(), lambda one: one.drop(dropped), GROUPS_MAX)
             self._announce()
 
     async def _backfill(self, definition: IndexDefinition) -> None:

@@ -1,10 +1,10 @@
 """Index build progress: collects from all servers how far each partition is with an index.
 
 Applied state is permanent, so the report of any replica counts, even that of a deposed leader.
-Requests name the indexes that they ask about. An empty request, from an older server, means all.
+Requests name the indexes that they ask about. An empty request means all.
 
 A server *announces* that its partitions have taken a step, so that those who wait ask at once. An
-announcement is only a hint: it may be lost, and 0.6.0 neither sends nor knows it. Polls remain.
+announcement is only a hint: it may be lost, so polls remain.
 """
 
 import asyncio
@@ -21,7 +21,6 @@ from cluster_core.common.scheduling.deadlines import Ticker, left_ms, within
 from cluster_core.common.scheduling.listeners import Listeners
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import MANY_INDEXES
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -235,8 +234,6 @@ class IndexProgress:
         return done
 
     async def _scanned(self) -> Scanned:
-        if self._router.cluster_version() < MANY_INDEXES:
-            return []
         answers = await self._ask_all(_SCANNED, None)
         return [one for answer in answers for one in answer]
 

@@ -24,28 +24,18 @@ from cluster_core.common.reports.status import IndexStatus
 from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.listeners import Listeners
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
-from cluster_core.common.versioning.versions import (
-    BULK_KEY_CLAIMS,
-    FILTERED_VECTORS,
-    INDEX_KINDS,
-    MANY_INDEXES,
-    require_version,
-)
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     SearchSchema,
-    declared_kind,
     decode_definition,
     has_node_keys,
     is_constraint,
-    is_plain,
     name_of,
     properties_of,
     target_of,
 )
-from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.graph.requests.operations import CreateNode
@@ -54,7 +44,6 @@ from cluster_core.replication.evaluation import Draft, Evaluation, read_definiti
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.search.text.config import require_analyzer
 from cluster_core.storage import keys
 
 __all__ = [
@@ -64,14 +53,10 @@ __all__ = [
     "declare_in",
     "drop_in",
     "path_of",
-    "require_kinds",
     "require_room_for",
 ]
 
 log = logging.getLogger("kotoba.indexes")
-
-OLD_INDEXES_MAX: Final = 64
-"""The limit while older servers, whose work grows with every index, may be members."""
 
 ADVANCE_EVERY_S: Final = 0.1
 """Interval between progress polls while an index is changing, in case an announcement is lost."""
@@ -83,7 +68,7 @@ LAST_INDEX_STATE: Final = b"index-id"
 
 
 class _TableRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Asks for the definitions on ``label``, or for all. An older leader always returns all.
+    """Asks for the definitions on ``label``, or for all.
 
     The response is empty if the leader's catalog has this ``fingerprint``.
     """
@@ -98,7 +83,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     drop: bool = False
     unique: tuple[str, ...] = ()
     name: str = ""
-    """Restricts a drop to an index with this name, unless the leader is an older server."""
+    """Restricts a drop to an index with this name."""
     for_relationships: bool = False
     building: int | None = None
     """Restricts a drop to the index with this id, and to the time of its build."""
@@ -276,7 +261,6 @@ class IndexTable:
             for_relationships=for_relationships,
             property_type=property_type,
         )
-        require_kinds([change.definition()], self._router.cluster_version())
         changed = await self._change(change, deadline)
         return changed.definition, changed.changed
 
@@ -370,9 +354,9 @@ class IndexTable:
         replica, evaluation = self._meta.leading()
         if evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
-        version, model = self._router.cluster_version(), change.definition()
+        model = change.definition()
         before = _declared(evaluation, model)
-        if before is None and not change.unique and (not change.kind or version < INDEX_KINDS):
+        if before is None and not change.unique and not change.kind:
             opposite = msgspec.structs.replace(model, for_relationships=not model.for_relationships)
             before = _declared(evaluation, opposite)
         if change.drop and (before is None or not change.may_drop(before)):
@@ -384,7 +368,7 @@ class IndexTable:
             return _Changed(before, False)
         if before is None:
             try:
-                require_room_for(len(evaluation.definitions) + 1, self._config.limits, version)
+                require_room_for(len(evaluation.definitions) + 1, self._config.limits)
             except TooLarge:
                 await confirm(replica)
                 raise
@@ -396,7 +380,7 @@ class IndexTable:
                 id=index,
                 since=draft.timestamp,
                 name=change.name or _distinct_name(evaluation, model, index),
-                bulk_claims=has_node_keys(model) and version >= BULK_KEY_CLAIMS,
+                bulk_claims=has_node_keys(model),
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
@@ -455,7 +439,7 @@ class IndexTable:
             await self._meta.propose(replica, draft)
 
 
-def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> None:
+def require_room_for(count: int, limits: LimitConfig) -> None:
     """Raise TooLarge unless a cluster may have ``count`` indexes."""
     if count > limits.indexes_max:
         raise TooLarge(
@@ -463,25 +447,6 @@ def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> N
             "drop some, or raise the setting indexes_max",
             limit=limits.indexes_max,
         )
-    if count > OLD_INDEXES_MAX and cluster_version < MANY_INDEXES:
-        raise TooLarge(
-            f"more than {OLD_INDEXES_MAX} indexes need cluster version {MANY_INDEXES}; "
-            "upgrade the servers that `kotoba status` names",
-            limit=OLD_INDEXES_MAX,
-        )
-
-
-def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) -> None:
-    """Raise InvalidRequest if an older server, which would misread an index, may be a member."""
-    for index in indexes:
-        if not is_plain(index):
-            require_version(cluster_version, *kind_named(declared_kind(index)).gate)
-        labels = () if index.search is None else index.search.labels
-        if index.kind == "vector" and max(len(labels), len(index.composite)) > 1:
-            feature = "a vector index with filter properties, or several labels or types,"
-            require_version(cluster_version, FILTERED_VECTORS, feature)
-        if index.kind == "fulltext" and index.search is not None:
-            require_analyzer(dict(index.search.config), cluster_version)
 
 
 def declare_in(

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -60,9 +60,6 @@ ENTRIES_MAX: Final = 1_024
 """Entities in one command of a backfill: about 8 ms of evaluation and 50 kB of log."""
 PACED_ENTRIES: Final = 48
 """The same while clients read: about one time slice of evaluation."""
-
-CLEAR_MAX: Final = 1_000
-"""Entries deleted by one command, while older servers may be members."""
 
 DEFINITIONS_MAX: Final = 64
 """Indexes whose state one command changes."""
@@ -360,7 +357,7 @@ class PartitionIndexes:
         await self._propose(draft)
         self.has_news = True
 
-    async def drop(self, definitions: Sequence[IndexDefinition], *, by_range: bool) -> None:
+    async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
         """Stop maintaining these indexes, and delete their entries.
 
         A unique index of vertices is left alone until it is lifted.
@@ -375,7 +372,10 @@ class PartitionIndexes:
             some = left[at : at + DEFINITIONS_MAX]
             await self.move(some, IndexState.DROPPING)
             await self._wait_for_earlier(some)
-            await self._clear([self._range_of(one) for one in some], by_range=by_range)
+            draft = self._draft()
+            for definition in some:
+                draft.clear(*self._range_of(definition))
+            await self._propose(draft)
             await self.move(some, IndexState.GONE)
 
     def _range_of(self, definition: IndexDefinition) -> tuple[bytes, bytes]:
@@ -383,29 +383,6 @@ class PartitionIndexes:
         if definition.unique:
             prefix = keys.unique(self.replica.group, definition.id.to_bytes(4, "big"))
         return prefix, keys.after(prefix)
-
-    async def _clear(self, ranges: list[tuple[bytes, bytes]], *, by_range: bool) -> None:
-        """Delete ``ranges``. In pages, they leave many range tombstones, which slow all reads."""
-        if by_range:
-            draft = self._draft()
-            for begin, end in ranges:
-                draft.clear(begin, end)
-            await self._propose(draft)
-            return
-        while ranges:
-            draft, room = self._draft(), CLEAR_MAX
-            while ranges and room:
-                begin, end = ranges.pop()
-                entries = [key for key, _ in islice(self._engine.scan(DATA, begin, end), room)]
-                room -= len(entries)
-                if not room:  # an older version must not outlive a newer one
-                    rest = keys.split_version(entries[-1])[0] + keys.ALL_VERSIONS
-                    ranges.append((rest, end))
-                    end = rest
-                draft.clear(begin, end)
-                for key in entries:  # for replicas of older releases, which ignore ranges
-                    draft.delete(key)
-            await self._propose(draft)
 
     def _draft(self) -> Draft:
         self.require_leading()

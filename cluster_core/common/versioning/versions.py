@@ -8,6 +8,8 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+FLOOR: Final = 13
+
 DEFERRED_DELETIONS: Final = 13
 """The positions of a full backup that defers its deletions (``jobs/backup/positions.py``)."""
 

@@ -1,7 +1,7 @@
 """The kinds of indexes and constraints, in one table.
 
-The parser, the options, the version gate and the ``SHOW`` commands read a kind's row. A search kind
-also has a structure, which ``search/kinds.py`` imports on first use.
+The parser, the options and the ``SHOW`` commands read a kind's row. A search kind also has a
+structure, which ``search/kinds.py`` imports on first use.
 
 The names are those of Cypher. A stored definition has them too, except that it records a uniqueness
 constraint as a range index with ``unique`` properties.
@@ -9,15 +9,7 @@ constraint as a range index with ``unique`` properties.
 
 from typing import Final, NamedTuple
 
-from cluster_core.common.versioning.versions import CONSTRAINTS, INDEX_KINDS, SEARCH_INDEXES
-
 __all__ = ["KINDS", "IndexKind", "kind_named"]
-
-_Gate = tuple[int, str]
-
-_INDEX_GATE: Final = INDEX_KINDS, "a composite, text, point or lookup index"
-_SEARCH_GATE: Final = SEARCH_INDEXES, "a vector or full-text index"
-_CONSTRAINT_GATE: Final = CONSTRAINTS, "this kind of constraint"
 
 
 class IndexKind(NamedTuple):
@@ -25,8 +17,6 @@ class IndexKind(NamedTuple):
 
     noun: str
     """Its name in an error message."""
-    gate: _Gate
-    """The cluster version that it needs, unless it ``is_plain``, and its name in the refusal."""
     providers: tuple[str, ...] = ()
     """Neo4j's index providers, if it has an index. The first is the default."""
     is_composite: bool = False
@@ -54,13 +44,12 @@ class IndexKind(NamedTuple):
 
 
 KINDS: Final = {
-    "range": IndexKind("a range index", _INDEX_GATE, ("range-1.0",), is_composite=True),
-    "text": IndexKind("a text index", _INDEX_GATE, ("text-2.0", "text-1.0")),
-    "point": IndexKind("a point index", _INDEX_GATE, ("point-1.0",)),
-    "lookup": IndexKind("a lookup index", _INDEX_GATE, ("token-lookup-1.0",)),
+    "range": IndexKind("a range index", ("range-1.0",), is_composite=True),
+    "text": IndexKind("a text index", ("text-2.0", "text-1.0")),
+    "point": IndexKind("a point index", ("point-1.0",)),
+    "lookup": IndexKind("a lookup index", ("token-lookup-1.0",)),
     "vector": IndexKind(
         "a vector index",
-        _SEARCH_GATE,
         ("vector-2.0", "vector-1.0"),
         is_search=True,
         is_multi_label=True,
@@ -68,7 +57,6 @@ KINDS: Final = {
     ),
     "fulltext": IndexKind(
         "a full-text index",
-        _SEARCH_GATE,
         ("fulltext-1.0",),
         is_composite=True,
         is_search=True,
@@ -77,7 +65,6 @@ KINDS: Final = {
     ),
     "unique": IndexKind(
         "a uniqueness constraint",
-        _CONSTRAINT_GATE,
         ("range-1.0",),
         is_composite=True,
         is_unique=True,
@@ -86,7 +73,6 @@ KINDS: Final = {
     ),
     "key": IndexKind(
         "a key constraint",
-        _CONSTRAINT_GATE,
         ("range-1.0",),
         is_composite=True,
         is_unique=True,
@@ -96,21 +82,19 @@ KINDS: Final = {
     ),
     "exists": IndexKind(
         "an existence constraint",
-        _CONSTRAINT_GATE,
         has_rule=True,
         constraint_type="PROPERTY_EXISTENCE",
         requirement="NOT NULL",
     ),
     "type": IndexKind(
         "a type constraint",
-        _CONSTRAINT_GATE,
         has_rule=True,
         constraint_type="PROPERTY_TYPE",
         requirement=":: {type}",
     ),
 }
 
-_UNKNOWN: Final = IndexKind("an index", _INDEX_GATE)
+_UNKNOWN: Final = IndexKind("an index")
 
 
 def kind_named(name: str) -> IndexKind:

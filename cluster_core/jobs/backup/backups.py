@@ -18,7 +18,6 @@ from cluster_core.common.reports.status import BackupJobStatus, BackupStatus
 from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.common.versioning.versions import DATABASES, RECORD_PAGES, require_version
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -132,9 +131,6 @@ class Backups:
         the probe.
         """
         wish.check()
-        if wish.databases is not None:
-            version = self._context.router.cluster_version()
-            require_version(version, DATABASES, "a choice of databases")
         target = self._context.targets.permit(wish.target)
         if all(job.target != target for job in self._table.known()):
             await self._context.targets.open(target).folders("")
@@ -174,7 +170,6 @@ class Backups:
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
         if records is not None:
-            require_version(self._context.router.cluster_version(), RECORD_PAGES, "a record page")
             if after is not None:
                 raise invalid([{"where": "after", "why": "cannot be combined with records"}])
             await self._wait_until_closed(info.partitions.groups, upto or 0)

@@ -114,7 +114,7 @@ class Backup(msgspec.Struct, array_like=True, frozen=True):
     partition_count: int = 0
     """The partitions of all parts, once they are known."""
     progress: float = 0.0
-    """The estimated fraction that is copied. A leader of an earlier release leaves it at 0."""
+    """The estimated fraction that is copied."""
 
     def copying(self, span: Span, parts: Sequence[Part]) -> Backup:
         count = sum(part.partition_count for part in parts)

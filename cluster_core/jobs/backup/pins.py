@@ -28,7 +28,6 @@ from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp,
 from cluster_core.common.reports.status import PinStatus
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import CATALOG_JOURNAL
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -242,9 +241,8 @@ class Pins:
             table = PinTable(before.version + 1, table.pins)
         if table != before:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
-        if self._router.cluster_version() >= CATALOG_JOURNAL:
-            needed = (it.timestamp for key, it in table.pins.items() if key.startswith(OF_BACKUPS))
-            journal.keep(draft, evaluation, min(needed, default=None))
+        needed = (it.timestamp for key, it in table.pins.items() if key.startswith(OF_BACKUPS))
+        journal.keep(draft, evaluation, min(needed, default=None))
         return table
 
     @asynccontextmanager

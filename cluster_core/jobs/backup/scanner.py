@@ -68,7 +68,6 @@ class BackupScanner:
         recent_ms: int,
         *,
         room: Callable[[], int] = lambda: PAGE_ROWS_MAX,
-        defers_deletions: bool = False,
     ) -> None:
         self._engine = engine
         self._partition = relative
@@ -76,7 +75,6 @@ class BackupScanner:
         self._span = span
         self._recent = max(0, span.upto - (recent_ms << COUNTER_BITS))
         self._room = room
-        self._defers_deletions = defers_deletions
         self.next_pass: bytes | None = None
         """Once a scan is exhausted: the position of its deferred deletions, if it has any."""
 
@@ -167,8 +165,7 @@ class BackupScanner:
 
     def _first_pass(self, deferred: EntityId, position: bytes) -> Iterator[Found]:
         for run in self._runs(position):
-            # Another server may have begun to defer before this one learned the cluster version.
-            defers = (deferred or self._defers_deletions) and not all(run.records)
+            defers = not all(run.records)
             if defers and not deferred:
                 deferred = keys.entity_id(run.keys[run.records.index(b"")])
             for found in self._steps(_only(run, live=True) if defers else run):

@@ -24,7 +24,6 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.pacer import SHARE
 from cluster_core.common.scheduling.scheduler import SLICE_S, give_way
 from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
-from cluster_core.common.versioning.versions import DEFERRED_DELETIONS
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.record_pages import RecordKind, RecordPageBuilder
@@ -268,7 +267,6 @@ class SegmentReader:
             step.span,
             recent_ms,
             room=draft.room,
-            defers_deletions=self._router.cluster_version() >= DEFERRED_DELETIONS,
         )
         found = (
             scanning.rows(step.position, step.until)

@@ -262,12 +262,7 @@ decode_job: Final = msgspec.msgpack.Decoder(IngestJob).decode
 
 
 def encode_job(job: IngestJob) -> bytes:
-    """Encode a job, and an initial copy exactly as 0.7.0 does, since that compares the bytes."""
-    if not job.source:
-        return msgspec.msgpack.encode(job)
-    fields = msgspec.structs.asdict(job) | {"accounts": ((), (), ())}  # it never has any
-    del fields["clone"], fields["estimated_bytes"], fields["partly_done"]
-    return msgspec.msgpack.encode(list(fields.values()))
+    return msgspec.msgpack.encode(job)
 
 
 def newest_job(evaluation: Evaluation) -> IngestJob | None:

@@ -18,7 +18,6 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
-from cluster_core.common.versioning.versions import JOURNALED_LOADS
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -113,7 +112,6 @@ class IngestPartitions:
 
     def __init__(self, router: Router, clock: HybridClock) -> None:
         self.partitions: Final = router.partitions
-        self.cluster_version = router.cluster_version
         self.serve = router.rpc.serve
         self._router = router
         self._clock = clock
@@ -177,7 +175,7 @@ class IngestPartitions:
             tables = (*_GRAPH, *_REQUESTS) if request.forgets else _GRAPH
         draft = self._draft(replica)
         draft.enter(request.mode)
-        if request.mode.name == "restoring" and self.cluster_version() >= JOURNALED_LOADS:
+        if request.mode.name == "restoring":
             draft.declare_no_garbage()
         for table in tables:
             prefix = keys.table_prefix(request.group, table)

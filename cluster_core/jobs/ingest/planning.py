@@ -21,7 +21,7 @@ from cluster_core.catalog.access.denials import (
     united,
 )
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, Credentials
+from cluster_core.catalog.credentials import Accounts, Alias, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for
 from cluster_core.common.config import ClusterConfig
@@ -30,7 +30,6 @@ from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versioning import levels
-from cluster_core.common.versioning.versions import DATABASES, require_version
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, TooLarge, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -89,7 +88,6 @@ class RestorePlanner:
     def __init__(
         self,
         cluster_id: str,
-        cluster_version: Callable[[], int],
         targets: Targets,
         credentials: CredentialTable,
         compatibility: Compatibility,
@@ -98,7 +96,6 @@ class RestorePlanner:
         config: ClusterConfig,
     ) -> None:
         self._cluster_id = cluster_id
-        self._cluster_version = cluster_version
         self._targets = targets
         self._credentials = credentials
         self._compatibility = compatibility
@@ -123,8 +120,6 @@ class RestorePlanner:
         denials, of_denials = self._denials_to_add(sources, denials_in, credentials)
         warnings = self._label_warnings(chain.databases(), denials, credentials)
         remarks = [*warnings, *remarks, *of_denials]
-        if credentials.accounts != NO_ACCOUNTS:
-            self._credentials.require_accounts()
         for name in chain.databases():
             remarks += _schema_notes(chain.of(name), name)
         knows_clients = with_keys if _has_credentials(last) else self._is_open()
@@ -190,7 +185,6 @@ class RestorePlanner:
         needed = {denial for source in sources for denial in select(source)}
         if not needed:
             return (), []
-        self._require_rules(max(source.needed_version for source in sources))
         accounts = restored.overlaid(self._own_credentials()).accounts
         missing = missing_in(accounts, needed)
         if missing and size_of(united(accounts, missing)) > ACCOUNTS_BYTES_MAX:
@@ -210,11 +204,6 @@ class RestorePlanner:
         accounts = united(restored.overlaid(own).accounts, {*added, *denials_in(restored.accounts)})
         return list(notes.of_old_labels(accounts, own.accounts, databases))
 
-    def _require_rules(self, needed_version: int) -> None:
-        require_version(
-            self._cluster_version(), needed_version, "a backup with these privileges or aliases"
-        )
-
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
         job = IngestJob(
@@ -229,7 +218,7 @@ class RestorePlanner:
             owns_database=True,
             part_of=whole.turn,
         )
-        require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
+        require_room_for(len(job.indexes), self._config.limits)
         return self._bounded(job)
 
     async def of_database(
@@ -260,7 +249,7 @@ class RestorePlanner:
         job = replace(job, denials=denials, estimated_bytes=_store_bytes(chain))
         remarks[:0] = self._label_warnings([name], denials, Credentials())
         remarks += _schema_notes(chain, name)
-        require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
+        require_room_for(len(job.indexes), self._config.limits)
         return self._with_notes(self._bounded(job), request, remarks), count
 
     def of_clone(
@@ -285,7 +274,7 @@ class RestorePlanner:
         remarks += notes.of_searches(indexes, name)
         if is_past and history_at(snapshot, as_of) is None:
             remarks.append(notes.NO_JOURNAL)
-        require_room_for(len(indexes), self._config.limits, self._cluster_version())
+        require_room_for(len(indexes), self._config.limits)
         return IngestJob(
             as_of=as_of,
             cluster=self._cluster_id,
@@ -300,9 +289,6 @@ class RestorePlanner:
     async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
         repository = BackupRepository(self._targets.open(request.target))
         chain = await repository.chain(request.cluster, request.as_of, database=database)
-        if any(backup.parts or backup.stored_in for backup in chain.backups):
-            require_version(self._cluster_version(), DATABASES, "a backup of several databases")
-        self._require_rules(max(backup.needed_version for backup in chain.backups))
         await self._until_time_is_known()
         if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
             raise InvalidRequest(

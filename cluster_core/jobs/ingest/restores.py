@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.schema.indexes import require_kinds, require_room_for
+from cluster_core.catalog.schema.indexes import require_room_for
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
@@ -90,7 +90,6 @@ class Restores:
         on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
-        self._cluster_version = router.cluster_version
         self._partition_count = router.partitions.count
         self._config = config
         self._name = name
@@ -152,8 +151,7 @@ class Restores:
         if request.indexes:
             indexes = (*self._meta.leading()[1].definitions.values(), *request.indexes)
             count = len(set(map(target_of, indexes)))
-            require_kinds(request.indexes, self._cluster_version())
-            require_room_for(count, self._config.limits, self._cluster_version())
+            require_room_for(count, self._config.limits)
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
             self._new.require_free(request.others.names, request.accounts.aliases)

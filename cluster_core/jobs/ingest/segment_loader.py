@@ -20,11 +20,9 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, GroupId, NodeId, Timestamp, group_of
-from cluster_core.common.versioning.versions import COLUMN_PAGES
-from cluster_core.errors import BackupDamaged, KotobaError, Unavailable
+from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.model.blocks import NONCE_BYTES
-from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.jobs.archive.column_pages import ColumnPage, decode_columns, is_column_page
 from cluster_core.jobs.archive.manifests import Manifest, Span
@@ -233,8 +231,6 @@ class SegmentLoader:
         return rows
 
     async def _load_columns(self, page: ColumnPage, turn: int) -> int:
-        if self._ingest.cluster_version() < COLUMN_PAGES:  # another server may know it earlier
-            raise Unavailable(f"column pages need cluster version {COLUMN_PAGES}")
         rows, size = len(page), page.size
         with self._unpacked.taken(size):
             pairs = await self._pairs_of_columns(page, size // USUAL_BYTES_PER_TURN + 1)
@@ -268,6 +264,4 @@ class SegmentLoader:
             pairs += pairs_of(row, self._ingest.partitions, self._limits)
             if not are_ours:
                 require_dag_cbor(row)
-        blocks = chain(firsts.blocks, (row.block for row in others))
-        check_storable_blocks(blocks, self._ingest.cluster_version())
         return [*packing.pairs, PairBatch.of(pairs)]

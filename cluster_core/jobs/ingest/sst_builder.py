@@ -19,7 +19,6 @@ import msgspec
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
-from cluster_core.common.versioning.versions import SPENT_RUNS
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch, range_of
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
@@ -89,9 +88,8 @@ class SstBuilder:
 
     async def drop_runs(self, group: GroupId, turn: int, stretch: Stretch) -> None:
         """Drop the runs of ``stretch``. A :meth:`write` that saw them all must have returned."""
-        if self._partitions.cluster_version() >= SPENT_RUNS:
-            request = _Write(group, turn, STRETCHES.index(stretch))
-            await self._partitions.insist(group, _DROP_RUNS, request)
+        request = _Write(group, turn, STRETCHES.index(stretch))
+        await self._partitions.insist(group, _DROP_RUNS, request)
 
     async def _serve_drop(self, peer: NodeId, request: _Write) -> None:
         runs = range_of(request.group, STRETCHES[request.stretch])

@@ -21,7 +21,6 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp
-from cluster_core.common.versioning.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -132,7 +131,6 @@ class StandbyPartitions:
         self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
     ) -> None:
         self.partitions = partitions.partitions
-        self.cluster_version = router.cluster_version
         self._groups = self.partitions.groups
         self._partitions = partitions
         self._router = router
@@ -227,8 +225,6 @@ class StandbyPartitions:
         self, group: GroupId, window: Window, indexes: list[IndexDefinition]
     ) -> list[IndexDefinition]:
         """Build the indexes that are small in this partition, and return the others."""
-        if self._router.cluster_version() < MANY_INDEXES:
-            return indexes
         built: list[bool] = []
         while some := indexes[len(built) : len(built) + BUILD_INDEXES]:
             response = await self._partitions.ask(

@@ -13,21 +13,21 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
+from cluster_core.catalog.credentials import Accounts
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.release import VERSION
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import ACCOUNTS, ACTION_RULES, REPARTITIONING
+from cluster_core.common.versioning.versions import FLOOR
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.databases import OtherDatabases
 from cluster_core.jobs.standby.listing import Listing
-from cluster_core.jobs.standby.old_standbys import OldStandbys
 from cluster_core.jobs.standby.protocol import (
     ASK_TIMEOUT_S,
     PrimaryResponse,
@@ -39,12 +39,14 @@ from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.messaging.methods import RAW, Method
+from cluster_core.replication.messaging.methods import EMPTY, RAW, Method
 
 __all__ = ["Primary", "pin_of"]
 
 
 _CHANGE: Final = Method("follow.asked", RAW, StandbyState)
+_RECORD: Final = Method("follow.current", str, EMPTY)
+"""A server of 0.9.0 serves a new standby only after the meta leader has acknowledged this."""
 
 
 def pin_of(follower: str) -> str:
@@ -66,10 +68,8 @@ class Primary:
         clock: HybridClock,
         *,
         cluster_id: str,
-        cluster_version: Callable[[], int],
         others: OtherDatabases,
         backups: Backups,
-        old_standbys: OldStandbys,
         credentials: CredentialTable,
         compatibility: Compatibility,
         restart_fence: RestartFence,
@@ -81,16 +81,15 @@ class Primary:
         self._closed = closed
         self._clock = clock
         self._cluster_id = cluster_id
-        self._cluster_version = cluster_version
         self._others = others
         self._backups = backups
-        self._old_standbys = old_standbys
         self._listing = Listing(others, closed, clock)
         self._credentials = credentials
         self._compatibility = compatibility
         self._restart_fence = restart_fence
         self._address = address
         meta.serve(_CHANGE, self._serve_change)
+        meta.serve(_RECORD, _serve_nothing)
 
     async def answer(self, body: bytes) -> bytes:
         """Serve one request. Raises NotFound if it is for another cluster, or a specific
@@ -98,10 +97,10 @@ class Primary:
         """
         asked, deadline = decode_asked(body), within(ASK_TIMEOUT_S * 0.8)
         self._require_meant(asked)
+        if asked.what not in ("give_way", "end"):
+            _require_supported(asked)
         if asked.what != "give_way":
             self._restart_fence.hear(pin_of(asked.follower))
-        if asked.what not in ("give_way", "end"):
-            await self._old_standbys.admit(asked, pin_of(asked.follower), deadline)
         count = 0 if asked.database else self._others.catalog.default.partitions.count
         answer = PrimaryResponse(self._cluster_id, 0, self._meta.mode().name, partition_count=count)
         match asked.what:
@@ -127,9 +126,6 @@ class Primary:
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
-        if answer.pages and asked.cluster_version < ACTION_RULES:
-            # After the data was read, so that nothing written after a denial is sent.
-            _require_rules_known(asked, (await self._credentials.read(deadline)).accounts)
         return encode(replace(answer, now=self._clock.now(), level=self._compatibility.level()))
 
     def _require_meant(self, asked: StandbyRequest) -> None:
@@ -141,14 +137,6 @@ class Primary:
             raise NotFound(
                 f"this is the cluster {self._cluster_id}, not {asked.source}; a restored or "
                 "recovered cluster has a new id, and only an empty cluster can follow it"
-            )
-        count = self._others.catalog.default.partitions.count
-        version = min(asked.cluster_version, self._cluster_version())  # their roles may swap
-        if not asked.database and asked.partition_count != count and version < REPARTITIONING:
-            raise InvalidRequest(
-                f"the primary has {count} partitions and the standby {asked.partition_count}: "
-                f"upgrade both to cluster version {REPARTITIONING}, or create the standby with "
-                f"--partition-count {count}"
             )
 
     def _require_followable(self, asked: StandbyRequest) -> DatabaseInfo:
@@ -190,10 +178,9 @@ class Primary:
             await self._backups.pins.hold_in(info, deadline)
             return answer
         pin = pin_of(asked.follower)
-        answer = await self._with_credentials(asked, answer, deadline)
+        answer = await self._with_credentials(answer, deadline)
         await self._backups.pins.keep(pin, None, deadline)
         await self._others.catalog.catch_up(deadline)
-        await self._old_standbys.admit(asked, pin, deadline)  # creations see the pin only now
         return replace(answer, has_databases=bool(self._others.list()))
 
     async def _copy(
@@ -239,30 +226,17 @@ class Primary:
         answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
         if info.id:
             return answer
-        answer = await self._with_credentials(asked, answer, deadline)
+        answer = await self._with_credentials(answer, deadline)
         return replace(answer, has_databases=bool(self._others.list()))
 
-    async def _with_credentials(
-        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
-    ) -> PrimaryResponse:
-        """A standby without users adopts keys only if one is a permanent admin key. Otherwise it
-        would stay open, or keep revoked keys, so it is refused.
-        """
+    async def _with_credentials(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
         credentials = await self._credentials.read(deadline)
-        _require_rules_known(asked, credentials.accounts)
-        has_key = any(key.is_permanent_admin for key in credentials.keys)
-        if asked.cluster_version < ACCOUNTS and not (has_key or credentials.is_open):
-            raise InvalidRequest(
-                "the standby's release has no users: upgrade all its servers, or give the primary "
-                "an admin key that does not expire"
-            )
         return replace(answer, api_keys=list(credentials.keys), accounts=credentials.accounts)
 
     # At the leader of the meta group.
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> StandbyState:
         asked = decode_asked(body)
-        loss = await self._loss_in_switchover(asked) if asked.what == "fence" else ""
 
         def changed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
@@ -270,25 +244,12 @@ class Primary:
             if asked.what == "hand_over":
                 return self._handed_over(asked, standby_state, evaluation, draft)
             if asked.what == "fence":
-                self._old_standbys.require_fit(asked)
-                return _fenced(asked, standby_state, evaluation, draft, self._others.obstacle, loss)
+                return _fenced(asked, standby_state, evaluation, draft, self._others.obstacle)
             if evaluation.mode.name == "restoring" and self._others.list():
                 raise Unavailable("the old cluster is being restored, and cannot be fenced yet")
             return _given_way(asked, standby_state, evaluation, draft)
 
         return await self._standby_states.change(changed)
-
-    async def _loss_in_switchover(self, asked: StandbyRequest) -> str:
-        """As a standby, this cluster would drop what its new primary lacks. Empty if nothing."""
-        if asked.cluster_version >= ACTION_RULES:
-            return ""
-        accounts = (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts
-        if asked.cluster_version < ACCOUNTS and accounts != NO_ACCOUNTS:
-            return (
-                "the primary's users, roles and limited keys would be lost; "
-                "upgrade the standby first"
-            )
-        return _ignored_rules(asked, accounts)
 
     def _handed_over(
         self,
@@ -315,19 +276,17 @@ class Primary:
         return standby_state
 
 
-def _require_rules_known(asked: StandbyRequest, accounts: Accounts) -> None:
-    if problem := _ignored_rules(asked, accounts):
-        raise InvalidRequest(problem)
+def _require_supported(asked: StandbyRequest) -> None:
+    """Refuse a standby that would ignore some databases, privileges or aliases."""
+    if asked.cluster_version < FLOOR:
+        raise InvalidRequest(
+            f"the standby has not reached cluster version {FLOOR}: stop all its servers, and "
+            f"start {VERSION} on each"
+        )
 
 
-def _ignored_rules(asked: StandbyRequest, accounts: Accounts) -> str:
-    """Return why the standby is too old for ``accounts``, or an empty string."""
-    if asked.cluster_version >= (needed := accounts.needed_version):
-        return ""
-    return (
-        "the standby would ignore some of the primary's privileges or aliases: "
-        f"upgrade all its servers, so that it reaches cluster version {needed}"
-    )
+async def _serve_nothing(peer: NodeId, pin: str) -> None:
+    pass
 
 
 def _fenced(
@@ -336,7 +295,6 @@ def _fenced(
     evaluation: Evaluation,
     draft: Draft,
     obstacle: Callable[[Evaluation], str],
-    loss: str,
 ) -> StandbyState:
     """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
@@ -346,7 +304,7 @@ def _fenced(
     if standby_state.state != "open":
         raise Unavailable(f"the source is still {standby_state.state}")
     new = StandbyState(other=asked.follower, switch=asked.switch)
-    if refusal := loss or obstacle(evaluation):
+    if refusal := obstacle(evaluation):
         return replace(new, refusal=refusal)
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")

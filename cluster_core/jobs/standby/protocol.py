@@ -95,7 +95,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     indexes_digest: bytes = b""
     """The digest of the indexes that the standby already has, from an earlier response."""
     cluster_version: int = 0
-    """The standby's, or 0 from a release that does not send it."""
+    """The standby's. A primary refuses one below the floor."""
     database: DatabaseId = 0
     """The primary's id of the database that has ``place``. ``partition_count`` is its copy's."""
     needed: _Time = 0
@@ -133,7 +133,7 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_CEILING)] = []
     api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
     indexes_digest: Annotated[bytes, Meta(max_length=32)] = b""
-    """If it equals the request's, ``indexes`` is left out. An older primary sends no digest."""
+    """If it equals the request's, ``indexes`` is left out."""
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
     databases: Annotated[list[ListedDatabase], Meta(max_length=DATABASES_MAX)] = []

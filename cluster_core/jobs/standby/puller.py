@@ -15,14 +15,12 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
 from cluster_core.catalog.schema.expiry_policies import policies_of, set_policies_in
-from cluster_core.catalog.schema.indexes import declare_in, drop_in, require_kinds
+from cluster_core.catalog.schema.indexes import declare_in, drop_in
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
-from cluster_core.common.versioning.versions import EXPIRY
 from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, target_of
-from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions
@@ -72,22 +70,16 @@ class WindowPuller:
         self._span = SPAN_MIN
         self._matched = b""
         """The digest of the primary's indexes, once they are all ready here."""
-        self._omits_policies = False
         """True if the primary has expiry policies that the cluster version has kept out."""
         self._knows_indexes = False
         """True if the state's log indexes cover all writes. An index backfill resets this."""
 
     def has_indexes(self, digest: bytes) -> bool:
         """True if these indexes of the primary are ready here, and readers wait for them."""
-        return self._knows_indexes and self._matched == digest and not self._may_add_policies()
-
-    def _may_add_policies(self) -> bool:
-        return self._omits_policies and self._partitions.cluster_version() >= EXPIRY
+        return self._knows_indexes and self._matched == digest
 
     async def step(self, standby_state: StandbyState) -> bool:
         """Pull and confirm one window. Returns False if index definitions had to change first."""
-        if self._may_add_policies():
-            self._matched = b""
         began, turn = asyncio.get_running_loop().time(), self._meta.mode().turn
         renews = self._link.is_renewal_due()
         answer = await self._link.ask(
@@ -155,8 +147,6 @@ class WindowPuller:
                 loads.add_request(request)
             async for row in in_turns(page.rows):
                 loads.add_row(row, self._limits)
-            blocks = (row.block for row in page.rows)
-            check_storable_blocks(blocks, self._partitions.cluster_version())
             if loads.size >= HELD_BYTES_MAX:
                 indexes |= await self._partitions.take(window, loads)
                 loads = Loads(window, self._partitions.partitions)
@@ -201,7 +191,6 @@ class WindowPuller:
             return True
         wanted, self._matched = answer.indexes, b""
         _, evaluation = self._meta.leading()
-        require_kinds(wanted, self._partitions.cluster_version())
         own = _alive(evaluation)
         if set(map(_meaning, own)) != set(map(_meaning, wanted)):
             await self._standby_states.go_on(
@@ -230,9 +219,7 @@ class WindowPuller:
             set_policies_in(draft, evaluation, wanted)
             return state
 
-        differ = policies_of(own) != policies_of(wanted)
-        self._omits_policies = differ and self._partitions.cluster_version() < EXPIRY
-        if differ and not self._omits_policies:
+        if policies_of(own) != policies_of(wanted):
             await self._standby_states.go_on(standby_state, with_policies)
 
 

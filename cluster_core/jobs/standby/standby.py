@@ -40,7 +40,6 @@ from cluster_core.jobs.standby.databases import ClusterStateTable, OpenDatabase,
 from cluster_core.jobs.standby.driver import StandbyDriver
 from cluster_core.jobs.standby.initial_copy import begin_copy
 from cluster_core.jobs.standby.mirrors import needed_since
-from cluster_core.jobs.standby.old_standbys import OldStandbys
 from cluster_core.jobs.standby.primary import Primary, pin_of
 from cluster_core.jobs.standby.protocol import PrimaryLink
 from cluster_core.jobs.standby.restart_fence import RestartFence
@@ -121,10 +120,8 @@ class Standby:
             closed,
             clock,
             cluster_id=initial_cluster.cluster_id,
-            cluster_version=router.cluster_version,
             others=others,
             backups=backups,
-            old_standbys=OldStandbys(meta, catalog, backups.pins, router.cluster_version),
             credentials=credentials,
             compatibility=compatibility,
             restart_fence=self.restart_fence,

@@ -22,8 +22,6 @@ A *tunnel* follows a fixed route of direct links::
   link causes no flapping. Each end then sends SWITCH and continues directly. The other end holds
   direct frames back until that packet has arrived, so none is lost or reordered.
 - **Failure.** A server that cannot forward a packet returns CLOSE. Silence closes a tunnel too.
-
-Earlier releases ignore relay frames, so they neither forward nor accept a tunnel.
 """
 
 import enum

@@ -28,7 +28,6 @@ from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
-from cluster_core.common.versioning.versions import JOURNALED_SNAPSHOTS, SST_SNAPSHOTS
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (
     KotobaError,
@@ -100,7 +99,6 @@ class Sender:
         random: Random,
         config: ReplicationConfig,
         cluster_id: str,
-        cluster_version: Callable[[], int],
     ) -> None:
         self._host = host
         self._engine = engine
@@ -109,7 +107,6 @@ class Sender:
         self._random = random
         self._config = config
         self._cluster_id = cluster_id
-        self._cluster_version = cluster_version
         self._pairs_only_until = 0.0
         self._attempts: dict[tuple[GroupId, ReplicaId], asyncio.Task[None]] = {}
         """The newest running attempt for each receiver."""
@@ -199,8 +196,7 @@ class Sender:
             self._engine.bulk_scan(family, prefix, keys.after(prefix))
             for family in (DATA, GATHERED)
         ]
-        if self._cluster_version() >= JOURNALED_SNAPSHOTS:
-            frozen += gc_journal.freeze(self._engine, replica.group)
+        frozen += gc_journal.freeze(self._engine, replica.group)
         configuration = encode_configuration(replica.raft.applied_configuration)
         self.frozen += 1
         header = Header(
@@ -218,11 +214,7 @@ class Sender:
     def _steps(self, frozen: list[Scan], sst_format: str) -> Steps:
         """Encode the scans, DATA first, for a receiver that ingests files of ``sst_format``."""
         bytes_max = self._config.snapshot_chunk_bytes
-        if (
-            sst_format == self._engine.ssts.format
-            and self._cluster_version() >= SST_SNAPSHOTS
-            and now() >= self._pairs_only_until
-        ):
+        if sst_format == self._engine.ssts.format and now() >= self._pairs_only_until:
             try:
                 yield from as_files(self._engine, frozen[0], bytes_max)
             except StorageFailed as error:

@@ -3,12 +3,12 @@
 from typing import Any
 
 import pytest
+from cluster_core.jobs.standby.old_standbys import OldStandbys
 from msgspec.structs import replace
 
 from cluster_core.jobs.disaster_recovery import planning
 from cluster_core.jobs.standby import databases, mirrors
 from cluster_core.jobs.standby.listing import Listing
-from cluster_core.jobs.standby.old_standbys import OldStandbys
 from cluster_core.server.repair import Replacements
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
