@@ -15,7 +15,6 @@ from cluster_core.common.security.principals import (
     Privilege,
 )
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versioning import versions
 
 __all__ = [
     "ADMIN",
@@ -234,16 +233,6 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     """The custom roles, and the built-in ones whose grants were changed."""
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
     aliases: Annotated[tuple[Alias, ...], Meta(max_length=2 * ALIASES_MAX)] = ()
-
-    @property
-    def needed_version(self) -> int:
-        """The cluster version below which a server would silently ignore a field, or 0."""
-        if self.aliases:
-            return versions.ALIASES
-        if any(role.action_rules for role in self.roles):
-            return versions.ACTION_RULES
-        has_rules = any(role.rules or role.impersonates for role in self.roles)
-        return versions.ROLE_RULES if has_rules else 0
 
     def user_names(self) -> dict[str, str]:
         """Return the name of each user by its uid."""

@@ -170,8 +170,6 @@ class Databases:
         self.default: Final = self._table.default
         self.creation_guards: Final[builtins.list[Callable[[str, Evaluation], None]]] = []
         """Called at the meta leader, in the turn that proposes a creation. Each may refuse it."""
-        self.on_create: Final[builtins.list[Callable[[Draft, Evaluation], None]]] = []
-        """Each may add to the command of :meth:`create`."""
         meta.serve(_CREATE, self._serve_create)
         meta.serve(_SET_STATE, self._serve_set_state)
         meta.serve(_DROP, self._serve_drop)
@@ -392,8 +390,6 @@ class Databases:
             await confirm(replica)
             raise
         draft = self._draft_new(replica, row)
-        for extend in self.on_create:
-            extend(draft, evaluation)
         await self._meta.propose(replica, draft)
         return _Created(row.info, draft.index)
 

@@ -1,4 +1,4 @@
-"""Catalog journal: an undo log of indexes, credentials and the compatibility level.
+"""Catalog journal: an undo log of indexes and credentials.
 
 The catalog has no MVCC versions, so a backup copies this log to let a restore return to the
 definitions of any moment. Each change adds its entry in its own command. The journal is kept only
@@ -21,7 +21,6 @@ __all__ = [
     "CredentialsChanged",
     "IndexChanged",
     "Journal",
-    "LevelRaised",
     "keep",
     "read",
     "record",
@@ -53,12 +52,13 @@ class CredentialsChanged(msgspec.Struct, array_like=True, frozen=True, tag=2):
     """The labels of the new ones."""
 
 
-class LevelRaised(msgspec.Struct, array_like=True, frozen=True, tag=3):
+class _Retired(msgspec.Struct, array_like=True, frozen=True, tag=3):
+    """A stored change of the compatibility level, which nothing uses."""
+
     at: Timestamp
-    before: int
 
 
-Change: TypeAlias = IndexChanged | CredentialsChanged | LevelRaised
+Change: TypeAlias = IndexChanged | CredentialsChanged | _Retired
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Change).decode

@@ -3,7 +3,6 @@
 from cluster_core.catalog.databases import DEFAULT_NAME, PARTITIONS_MAX
 from cluster_core.common.reports.status import Obstacle, RestoreStatus
 from cluster_core.common.types import Timestamp
-from cluster_core.common.versioning import levels
 from cluster_core.errors import NotFound
 from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.jobs.archive.record_pages import RecordKind
@@ -57,7 +56,6 @@ class RestoreApi(FacadeBase):
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
-        compatibility_level: str | None = None,
     ) -> RestoreStatus:
         """Restore every database in ``target`` into this cluster, which must be empty.
 
@@ -68,7 +66,7 @@ class RestoreApi(FacadeBase):
         ``as_of`` defaults to the latest time that the backups cover. ``cluster`` selects one
         cluster if the target holds several. ``with_keys`` also restores the API keys.
         ``forget_keys`` skips the wait for the expiry of idempotency records that retries would not
-        find here. ``compatibility_level``, such as ``"0.5"``, replaces that of the backup.
+        find here.
 
         Returns once the request is committed. Reads and writes are refused until :meth:`restoring`
         reports ``done``. Raises AlreadyExists if the database has data, NotFound if no complete
@@ -80,9 +78,7 @@ class RestoreApi(FacadeBase):
             raise invalid_argument("with_keys", "applies only to the restore of a whole cluster")
         if partition_count is not None and not 1 <= partition_count <= PARTITIONS_MAX:
             raise invalid_argument("partition_count", f"must be 1 to {PARTITIONS_MAX}")
-        request = RestoreRequest(
-            target, cluster, as_of, forget_keys, self._level(compatibility_level)
-        )
+        request = RestoreRequest(target, cluster, as_of, forget_keys)
         try:
             existing = await self.node.databases.named(self._name, self._deadline(None))
         except NotFound:
@@ -98,16 +94,6 @@ class RestoreApi(FacadeBase):
             archived=archived if is_one else None,
             deadline=lambda: self._deadline(None),
         )
-
-    def _level(self, name: str | None) -> int:
-        if name is None:
-            return levels.UNRECORDED
-        if self._name != DEFAULT_NAME:
-            raise invalid_argument("compatibility_level", f"applies only to {DEFAULT_NAME}")
-        by_name = {text: level for level, text in levels.NAMES.items()}
-        if name not in by_name:
-            raise invalid_argument("compatibility_level", f"must be one of {', '.join(by_name)}")
-        return by_name[name]
 
     async def restoring(self) -> RestoreStatus:
         """Return the progress of the last restore or bulk load. Raises NotFound."""

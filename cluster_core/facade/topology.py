@@ -55,12 +55,12 @@ class TopologyApi(PartitionApi):
         node = self.founded
         return [] if node is None else node.member_directory.addresses()
 
-    def discovery(self) -> tuple[str, str | None]:
-        """Return the edition of Neo4j to report, and this server's Bolt address if it has one."""
+    def bolt_address(self) -> str | None:
+        """Return this server's Bolt address, if it has one."""
         if (node := self.founded) is None:
-            return "community", None
+            return None
         own = node.member_directory.bolt_addresses([node.node_id])
-        return node.compatibility.known_edition(), next(iter(own), None)
+        return next(iter(own), None)
 
     def bolt_addresses(self) -> list[str]:
         """Return the Bolt addresses of the active members that this server can reach."""

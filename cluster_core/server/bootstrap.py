@@ -13,13 +13,13 @@ import msgspec
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers, MemberDirectory
 from cluster_core.catalog.servers.members import Members
+from cluster_core.catalog.servers.replica_records import first_records, newcomer_records
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Transport
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeName
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, OutcomeUnknown, Refused, RetryError, Unreachable
-from cluster_core.jobs.rebalance.local_replicas import first_records, newcomer_records
 from cluster_core.topology.membership.bootstrap import (
     Bootstrap,
     HashPassword,

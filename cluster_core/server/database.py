@@ -9,7 +9,6 @@ from zlib import crc32
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.aliases import Aliases
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.meta_group import MetaGroup
@@ -130,7 +129,6 @@ class Shared(Protocol):
     replica_tables: ReplicaTables
     divergences: Divergences
     credentials: CredentialTable
-    compatibility: Compatibility
     users: Users
     database_catalog: Databases
     aliases: Aliases
@@ -345,7 +343,6 @@ class Database:
             new_databases=self._server.new_databases,
             targets=self._server.targets,
             credentials=self._server.credentials,
-            compatibility=self._server.compatibility,
             on_change=partial(self._server.events.restore_changed, self.id),
         )
         self.standby_partitions = StandbyPartitions(
@@ -435,7 +432,6 @@ class Database:
             server.credentials,
             server.database_catalog,
             server.aliases,
-            server.compatibility,
             cluster_id,
             lambda: server.member_directory.place_of(server.node_id).bolt_address,
             lambda database: self.meta.for_database(database).mode().name == "open",

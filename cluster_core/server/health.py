@@ -46,7 +46,6 @@ from cluster_core.common.types import (
     name_of,
     title_of,
 )
-from cluster_core.common.versioning import levels
 from cluster_core.errors import NotFound
 from cluster_core.replication.mode import ModeName
 from cluster_core.replication.replica import Replica
@@ -164,10 +163,7 @@ def status_of(
         mode=_mode(node, database) if groups else "open",
         pins=node.backups.pins.known(),
         follow=node.following.known(),
-        upgrade=replace(
-            node.cluster_version.status(),
-            compatibility_level=levels.NAMES[node.compatibility.level()],
-        ),
+        upgrade=node.cluster_version.status(),
     )
 
 

@@ -56,6 +56,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.jobs.archive.targets import Targets, open_store
+from cluster_core.migrations import migrate, migrate_store
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
@@ -68,7 +69,6 @@ from cluster_core.server.forwarding import Forwarding
 from cluster_core.server.health import ServerView, availability_of, catch_up_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.local_store import LocalStore
-from cluster_core.server.migration import migrate
 from cluster_core.server.quorum_guard import QuorumGuard
 from cluster_core.server.refusals import Refusals
 from cluster_core.server.repair import REPLACE, StoreRepair
@@ -226,6 +226,7 @@ class Lifecycle:
         """Open the store and load this server's identity. Leaves nothing open on failure."""
         engine = self._store.open_engine()
         try:
+            migrate_store(engine)
             self._identity = await Identity.load(engine, self.node_id, self._random)
         except BaseException:
             self._store.close_engine()

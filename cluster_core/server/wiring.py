@@ -9,7 +9,6 @@ from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.users import Users, initial_accounts
 from cluster_core.catalog.aliases import Aliases
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.databases import DatabaseInfo, Databases
@@ -372,9 +371,6 @@ class Subsystems(ABC):
         )
         self.aliases = Aliases(meta, self.credentials, self.database_catalog)
         self.placements.on_dropped.append(self._forget_groups)
-        self.compatibility = Compatibility(
-            meta, self.members, self.member_directory, self.database_catalog
-        )
 
     def _wire_activity(self, incarnation: int) -> None:
         """Create the registry of running Cypher transactions, and the statement statistics."""
@@ -467,7 +463,6 @@ class Subsystems(ABC):
             self.initial_cluster.cluster_id,
             self.targets,
             self.credentials,
-            self.compatibility,
             self.clock,
             self.wall,
             self.config,
@@ -493,7 +488,6 @@ class Subsystems(ABC):
             config=self.config,
             steady_s=self.wall.steady_s,
             credentials=self.credentials.read,
-            compatibility_level=self.compatibility.level,
             is_full=lambda: "full" in self.storage.states().values(),
             publish=self.events.publish_detail,
         )
@@ -542,7 +536,6 @@ class Subsystems(ABC):
             catalog=self.database_catalog,
             open_database=lambda info: self.databases.get(info.id),
             credentials=self.credentials,
-            compatibility=self.compatibility,
             size=lambda: len(self.member_directory.members.present),
             on_change=self.events.standby_changed,
         )

@@ -16,11 +16,11 @@ import pytest
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.graph.requests.operations import OperationResult
+from cluster_core.migrations import migrate
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import read_applied
 from cluster_core.scan.plan import Get
-from cluster_core.server.migration import migrate
 from cluster_core.storage import MemoryEngine, RocksEngine, keys
 from tests.cluster_core.replication.retained import kept_pairs
 from tests.formats.folder import KEPT, unpack

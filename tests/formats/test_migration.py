@@ -19,8 +19,8 @@ from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.requests.operations import UpdateNode
+from cluster_core.migrations import migrate, needs_migration
 from cluster_core.scan.plan import FindNodes
-from cluster_core.server.migration import migrate, needs_migration
 from cluster_core.storage import RocksEngine, keys
 from kotoba_server.cli.commands import recover
 from kotoba_server.command_errors import CommandFailed

@@ -49,12 +49,6 @@ def restore(
             "--forget-keys", help="Open although retries of the last hour may be executed again."
         ),
     ] = False,
-    compatibility_level: Annotated[
-        str | None,
-        typer.Option(
-            help="For a new cluster, such as 0.5. Default: the backup's.", metavar="LEVEL"
-        ),
-    ] = None,
     watch: Annotated[
         bool, typer.Option("--watch", help="Watch the current restore until it ends.")
     ] = False,
@@ -109,8 +103,6 @@ def restore(
         options["source_database"] = source or database()
     if partitions is not None:
         options["partition_count"] = partitions
-    if compatibility_level is not None:
-        options["compatibility_level"] = compatibility_level
     if len(chosen) + (target is not None) > 1:
         raise Misused("give only one of TARGET, --watch, --watch-cache, --force and --give-up")
     if target is not None:

@@ -461,7 +461,7 @@ def _signal(node: LocalNode, number: signal.Signals) -> None:
 
 
 def _check_folders(folders: Iterable[Path]) -> None:
-    from cluster_core.server.migration import needs_migration  # imports the whole database
+    from cluster_core.migrations import needs_migration  # imports the whole database
 
     try:
         for folder in folders:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster_core.common.resources.descriptors import raise_limit
 from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
-from cluster_core.server.migration import migrate, needs_migration
+from cluster_core.migrations import migrate, needs_migration
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.process_memory import limit_arenas
 from kotoba_server.daemon.query_log import open_query_log

@@ -7,7 +7,7 @@ more than Neo4j's does. With providers, the Bolt port serves it too.
 import re
 from typing import TYPE_CHECKING, Any
 
-from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_EDITION, COMPATIBLE_VERSION
 from kotoba_server.gateway.ports import Database
 
 if TYPE_CHECKING:
@@ -24,14 +24,14 @@ def discovery(
 
     ``host`` is the request's Host header. ``dialled_bolt`` replaces the advertised Bolt address.
     """
-    edition, bolt = database.discovery()
+    bolt = database.bolt_address()
     document: dict[str, Any] = {}
     if bolt is not None:
         bolt = dialled_bolt or bolt
         if bolt.startswith(("0.0.0.0:", "[::]:")):
             bolt = f"{re.sub(':[0-9]*$', '', host)}:{bolt.rpartition(':')[2]}"
         document |= {"bolt_direct": f"bolt://{bolt}", "bolt_routing": f"neo4j://{bolt}"}
-    document |= {"neo4j_version": COMPATIBLE_VERSION, "neo4j_edition": edition}
+    document |= {"neo4j_version": COMPATIBLE_VERSION, "neo4j_edition": COMPATIBLE_EDITION}
     if sign_on is not None:
         document["auth_config"] = {"oidc_providers": list(map(_described, sign_on.providers))}
     return document

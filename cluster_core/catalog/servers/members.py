@@ -11,13 +11,12 @@ from typing import Final, Literal
 
 import msgspec
 
-from cluster_core.catalog import journal
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
-from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, TEXT, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
@@ -184,14 +183,8 @@ class Members:
             await confirm(replica)
             return
         draft = self._meta.draft(replica)
-        self.write(draft, self._meta.leading()[1], after)
+        draft.put(keys.state(META_GROUP, MEMBERS), _encode(after))
         await self._meta.propose(replica, draft)
-
-    def write(self, draft: Draft, evaluation: Evaluation, members: MemberList) -> None:
-        """Add the successor of :meth:`newest` to a command."""
-        if (level := self.newest(evaluation).level) < members.level:
-            journal.record(draft, evaluation, journal.LevelRaised(draft.timestamp, level), b"level")
-        draft.put(keys.state(META_GROUP, MEMBERS), _encode(members))
 
     async def _serve_join(self, peer: NodeId, profile: Profile) -> MemberList:
         return await self.change(lambda members: members.admit(profile, self._heard))

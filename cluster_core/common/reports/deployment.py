@@ -5,10 +5,19 @@ from typing import Any, Final, Literal, NamedTuple, Protocol
 
 from cluster_core.common.reports.activity import ClientInfo
 
-__all__ = ["COMPATIBLE_VERSION", "Administration", "Deployment", "Notice", "Setting"]
+__all__ = [
+    "COMPATIBLE_EDITION",
+    "COMPATIBLE_VERSION",
+    "Administration",
+    "Deployment",
+    "Notice",
+    "Setting",
+]
 
 COMPATIBLE_VERSION: Final = "5.26.0"
 """The Neo4j version in ``dbms.components()``, from which libraries choose their dialect."""
+COMPATIBLE_EDITION: Final = "enterprise"
+"""Its edition, by which libraries decide whether they may create databases and users."""
 
 Notice = Literal["already assigned", "not assigned", "lost", "surprise"]
 """The kind of a notification about an administration command."""

@@ -323,8 +323,6 @@ class UpgradeStatus(msgspec.Struct, kw_only=True):
     """The newest cluster version that this server supports."""
     waiting_for: list[NodeName]
     """Members that hold the version back: not upgraded, or not connected."""
-    compatibility_level: str | None = None
-    """The release whose behaviour the cluster keeps, such as `0.4`."""
 
 
 class ClusterStatus(msgspec.Struct, kw_only=True):

@@ -8,7 +8,6 @@ from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.credentials import ADMIN, Accounts, User
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.coordinator.administration.aliases import alter_alias, create_alias, drop_alias
-from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.coordinator.administration.databases import (
     alter_database,
@@ -82,7 +81,6 @@ _COMMANDS: Final = {
     "CREATE ALIAS": _Command("create the specified database alias", create_alias),
     "ALTER ALIAS": _Command("alter the specified database alias", alter_alias),
     "DROP ALIAS": _Command("delete the specified database alias", drop_alias),
-    "ALTER DBMS": _Command("set the compatibility level", set_level),
 }
 
 
@@ -93,7 +91,6 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
         if argument not in _FLAGS | _MAPS and any(type(item) is not str for item in values):
             raise type_error(f"the parameters of {name} must be strings")
     command = _COMMANDS[name]
-    await require_level(name, request)
     try:
         return await _reviewed(name, arguments, request)
     except DatabaseExists, DatabaseNotFound:

@@ -6,7 +6,6 @@ from typing import Any, NamedTuple, TypeAlias
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.aliases import Aliases
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.reports.deployment import Notice
@@ -23,7 +22,6 @@ class Catalog(NamedTuple):
     credentials: CredentialTable
     databases: Databases
     aliases: Aliases
-    compatibility: Compatibility
     cluster_id: str
     bolt_address: Callable[[], str | None]
     is_writable: Callable[[int], bool]

@@ -30,7 +30,6 @@ from cluster_core.catalog.credentials import (
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal
 from cluster_core.coordinator.administration.aliases import listed_aliases
-from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases
 from cluster_core.cypher.errors import argument_error, type_error
@@ -250,7 +249,6 @@ LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
     "user privileges as commands": partial(_commands, _held_by_users),
     "executors": _executors,
     "completion": completion,
-    "edition": edition,
     "aliases": listed_aliases,
     "databases": listed_databases,
     "default database": lambda request: listed_databases(request, DATABASE),

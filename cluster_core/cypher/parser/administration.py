@@ -211,11 +211,6 @@ def _alter_database(parser: TokenStream) -> _Arguments:
     return arguments | {"capture_mode": _string(parser)} | _waiting(parser)
 
 
-def _alter_dbms(parser: TokenStream) -> _Arguments:
-    parser.expect("SET", "COMPATIBILITY", "LEVEL")
-    return {"level": _string(parser)}
-
-
 def _string(parser: TokenStream) -> Expression:
     if parser.key not in (STRING, PARAMETER):
         raise parser.unexpected("a string or a parameter")
@@ -314,7 +309,6 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     },
     "ALTER ALIAS": {"ALTER ALIAS": _alter_alias},
     "DROP ALIAS": {"DROP ALIAS": _drop_alias},
-    "ALTER DBMS": {"ALTER DBMS": _alter_dbms},
 }
 """For each command: the words that can begin it, and the parser of the rest."""
 

@@ -4,7 +4,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.common.release import VERSION
-from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_EDITION, COMPATIBLE_VERSION
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.procedures.census import Census, census_of
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
@@ -39,8 +39,7 @@ async def _property_keys(call: Invocation) -> Records:
 
 
 async def _components(store: Store) -> Records:
-    (row,) = await store.listing("edition", ())
-    return [["Neo4j Kernel", [COMPATIBLE_VERSION], row["edition"]]]
+    return [["Neo4j Kernel", [COMPATIBLE_VERSION], COMPATIBLE_EDITION]]
 
 
 async def _version(store: Store) -> Records:

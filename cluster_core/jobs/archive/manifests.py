@@ -4,44 +4,42 @@ A *full* backup contains what a read at ``upto`` sees. For each entity deleted i
 hour it also contains the last version and the deletion, which a retried creation must find. An
 *increment* contains every change in ``(after, upto]``.
 
-A backup of ``neo4j`` alone has format 1. Any other has format 2, which earlier releases refuse, and
-consists of *parts*. A part is a full backup or an increment of one database. A database that is new
-to a chain has two parts in one increment: its earliest state, and the changes since.
+A backup consists of *parts*. A part is a full backup or an increment of one database. A database
+that is new to a chain has two parts in one increment: its earliest state, and the changes since.
 
-A backup in which a role has rules, if only in the history, has format 3, or 4 for those of
-cluster version 13 and for aliases. Their layout is that of format 2. Releases that would ignore a
-rule or an alias refuse it.
-
-Outside the history, timestamps, CIDs and hashes are text in the files, and numbers or bytes in
-memory.
+``catalog/manifest_file.py`` has the layout of the files.
 """
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final, Literal
+from typing import Final, Literal
 
 import msgspec
-from msgspec import UNSET, Meta, UnsetType
-from msgspec.structs import astuple, replace
+from msgspec import UNSET
+from msgspec.structs import replace
 
+from cluster_core.catalog import manifest_file
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.catalog.database_table import DEFAULT_NAME
-from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
+from cluster_core.catalog.journal import CredentialsChanged
+from cluster_core.catalog.manifest_file import (
+    MANIFEST_FORMAT,
+    ArchivedIndex,
+    ArchivedKey,
+    Head,
+    ManifestFile,
+    Part,
+    Policies,
+    require,
+)
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versioning import levels, versions
 from cluster_core.errors import BackupDamaged, InvalidRequest
-from cluster_core.graph.indexes.definitions import ExpiryMs, SearchSchema
-from cluster_core.graph.indexes.kinds import kind_named
-from cluster_core.graph.model.blocks import digest_of
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.archive.segments import FORMAT
 
 __all__ = [
-    "CLUSTER_PATTERN",
     "MANIFEST_BYTES_MAX",
-    "ArchivedIndex",
-    "ArchivedKey",
     "History",
     "IndexLife",
     "Manifest",
@@ -55,16 +53,8 @@ __all__ = [
 MANIFEST_BYTES_MAX: Final = 128 << 20
 """Enough for two million segments, or about four billion small rows."""
 
-_FORMATS_WITH_PARTS: Final = {0: 2, versions.ROLE_RULES: 3, versions.ACTION_RULES: 4}
-"""The format for each value of :attr:`Manifest.needed_version`."""
-
-CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
-
-_Hex = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
-_Name = Annotated[str, Meta(pattern=r"^[^\x00]+\Z", max_length=4096)]
-_OptionalName = Annotated[str, Meta(pattern=r"^[^\x00]*\Z", max_length=4096)]
-_Count = Annotated[int, Meta(ge=0)]
-_Policies = tuple[tuple[str, ExpiryMs], ...]
+_LAST_LEVEL: Final = 5
+"""The compatibility level whose behaviour every cluster now has."""
 
 
 class Span(msgspec.Struct, array_like=True, frozen=True):
@@ -82,39 +72,6 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
     def folder(self) -> str:
         """The path in the target. It includes the kind, since both kinds may end at one time."""
         return f"{self.cluster}/{format_timestamp(self.upto)}-{self.kind}"
-
-
-class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An index definition. For a unique index, ``unique`` lists all its properties."""
-
-    label: _OptionalName
-    property: _OptionalName
-    unique: tuple[_Name, ...] = ()
-    name: Annotated[str, Meta(max_length=4096)] = ""
-    for_relationships: bool = False
-    kind: _Name = "range"
-    composite: tuple[_Name, ...] = ()
-    property_type: _OptionalName = ""
-    search: SearchSchema | None = None
-
-    def __post_init__(self) -> None:
-        is_search = kind_named(self.kind).is_search
-        if self.search is not None or is_search:
-            is_complete = self.search and self.search.labels and self.composite
-            if self.label or self.unique or not is_search or not is_complete:
-                raise ValueError("a vector or full-text index has labels, properties and options")
-        elif {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
-            raise ValueError("an index has a label and a property, unless it is a lookup index")
-
-
-class ArchivedKey(msgspec.Struct, frozen=True):
-    """An API key, with its SHA-256 in hex and its times formatted as in the API."""
-
-    name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9._@-]{1,64}\Z")]
-    role: Literal["reader", "writer", "admin"]
-    sha256: _Hex
-    created_at: str
-    expires_at: str | None = None
 
 
 class IndexLife(msgspec.Struct, frozen=True):
@@ -137,7 +94,6 @@ class History(msgspec.Struct, frozen=True):
     since: Timestamp
     indexes: tuple[IndexLife, ...] = ()
     credentials: tuple[CredentialsChanged, ...] = ()
-    levels: tuple[LevelRaised, ...] = ()
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -160,25 +116,12 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     database: str = DEFAULT_NAME
     stored_in: Span | None = None
     """For a part: the backup whose folder has its segments."""
-    recorded_level: int = levels.UNRECORDED
+    had_level: bool = False
+    """True if its cluster ran at a compatibility level, which a restore does not bring back."""
     history: History | None = None
-    """Missing before cluster version 11."""
-    expiry: _Policies = ()
+    """None if the catalog's journal does not cover the backup."""
+    expiry: Policies = ()
     """The expiry policies, as index names and milliseconds. A restore only reports them."""
-
-    @property
-    def level(self) -> int:
-        """The compatibility level. Only its databases or accounts reveal a backup of 0.4.0."""
-        is_administered = self.parts or self.stored_in or self.accounts != NO_ACCOUNTS
-        implied = levels.ADMINISTRATION if is_administered else levels.SINGLE_DATABASE
-        return self.recorded_level or implied
-
-    @property
-    def needed_version(self) -> int:
-        """The cluster version below which a restore would silently ignore a part, or 0."""
-        changes = self.history.credentials if self.history else ()
-        states = self.accounts, *(change.replaced.accounts for change in changes)
-        return max(accounts.needed_version for accounts in states)
 
     @property
     def contents(self) -> tuple[Manifest, ...]:
@@ -200,12 +143,13 @@ def combined(
     parts: Sequence[Manifest],
     api_keys: tuple[ArchivedKey, ...] = (),
     accounts: Accounts = NO_ACCOUNTS,
-    level: int = levels.UNRECORDED,
     history: History | None = None,
+    *,
+    had_level: bool = False,
 ) -> Manifest:
-    """Return the manifest of the backup that consists of ``parts``, in format 1 if possible."""
+    """Return the manifest of the backup that consists of ``parts``."""
     parts = [
-        replace(part, api_keys=api_keys, accounts=accounts, recorded_level=level, history=history)
+        replace(part, api_keys=api_keys, accounts=accounts, had_level=had_level, history=history)
         for part in parts
     ]
     if [(part.database, part.span) for part in parts] == [(DEFAULT_NAME, span)]:
@@ -219,103 +163,21 @@ def combined(
         size=sum(part.size for part in parts),
         api_keys=api_keys,
         accounts=accounts,
-        recorded_level=level,
+        had_level=had_level,
         history=history,
         parts=tuple(replace(part, stored_in=span) for part in parts),
     )
 
 
-class _Format(msgspec.Struct):
-    format: int
-
-
-class _JobFile(_Format):
-    cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
-    after: str | None
-    upto: str
-
-
-class _ExtendedFile(_JobFile, kw_only=True):
-    """Earlier releases ignore the compatibility level and the history, so each has its own hash."""
-
-    level: Annotated[int, Meta(ge=levels.SINGLE_DATABASE, le=levels.CEILING)] | UnsetType = UNSET
-    level_sha256: str | UnsetType = UNSET
-    history: dict[str, Any] | UnsetType = UNSET
-    """Untyped, so that its hash stays the same when a later release adds a field."""
-    history_sha256: str | UnsetType = UNSET
-    uids_sha256: str | UnsetType = UNSET
-    """They also ignore ``User.uid``, which the other hashes therefore omit."""
-    expiry: dict[str, _Policies] | UnsetType = UNSET
-    """By database. They ignore this too."""
-    expiry_sha256: str | UnsetType = UNSET
-
-
-class _ManifestFile(_ExtendedFile):
-    partition_count: Annotated[int, Meta(ge=1, le=1024)]
-    rows: _Count
-    bytes: _Count
-    indexes: tuple[ArchivedIndex, ...]
-    api_keys: tuple[ArchivedKey, ...]
-    sums: list[_Hex]
-    pages: list[str]
-    sha256: str = ""
-    """The hash of the file without this field. No other hash covers the indexes and API keys."""
-    accounts: Accounts | UnsetType = UNSET
-    """Users, roles and limited keys. Earlier releases ignore them, so they have their own hash."""
-    accounts_sha256: str | UnsetType = UNSET
-
-
-class _Part(msgspec.Struct):
-    database: Annotated[str, Meta(pattern=r"^[a-z0-9][a-z0-9.-]{2,62}\Z")]
-    after: str | None
-    upto: str
-    partition_count: Annotated[int, Meta(ge=1, le=1024)]
-    rows: _Count
-    bytes: _Count
-    indexes: tuple[ArchivedIndex, ...]
-    sums: list[_Hex]
-    pages: list[str]
-
-
-class _FileWithParts(_ExtendedFile):
-    api_keys: tuple[ArchivedKey, ...]
-    accounts: Accounts
-    parts: Annotated[list[_Part], Meta(min_length=1)]
-    sha256: str = ""
-    """The hash of the file without this field."""
-
-
 def encode_job(span: Span) -> bytes:
     """Encode ``job.json``."""
-    return _written(_JobFile(FORMAT, span.cluster, *_times(span)))
+    return manifest_file.encode(Head(FORMAT, span.cluster, *_times(span)))
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Encode ``backup.json``."""
-    if manifest.parts or manifest.needed_version:
-        return _encode_with_parts(manifest)
-    backup = _ManifestFile(
-        FORMAT,
-        manifest.span.cluster,
-        *_times(manifest.span),
-        manifest.partition_count,
-        manifest.rows,
-        manifest.size,
-        manifest.indexes,
-        manifest.api_keys,
-        [f"{one:064x}" for one in manifest.sums],
-        [cid_text(page) for page in manifest.pages],
-    )
-    if manifest.accounts != NO_ACCOUNTS:
-        backup.accounts = manifest.accounts
-        backup.accounts_sha256 = _seal_of_field(_as_sealed(manifest.accounts))
-    backup.sha256 = _seal(backup)
-    return _written_with_extensions(backup, manifest)
-
-
-def _encode_with_parts(manifest: Manifest) -> bytes:
     parts = [
-        _Part(
+        Part(
             part.database,
             *_times(part.span),
             part.partition_count,
@@ -327,104 +189,64 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
         )
         for part in manifest.contents
     ]
-    span = manifest.span
-    format_ = _FORMATS_WITH_PARTS[manifest.needed_version]
-    backup = _FileWithParts(
-        format_, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
+    file = ManifestFile(
+        MANIFEST_FORMAT,
+        manifest.span.cluster,
+        *_times(manifest.span),
+        manifest.api_keys,
+        manifest.accounts,
+        parts,
+        level=_LAST_LEVEL,
+        history=msgspec.to_builtins(manifest.history) or UNSET,
+        expiry={part.database: part.expiry for part in manifest.contents if part.expiry} or UNSET,
     )
-    backup.sha256 = _seal_with_parts(backup)
-    return _written_with_extensions(backup, manifest)
-
-
-def _written_with_extensions(backup: _ExtendedFile, manifest: Manifest) -> bytes:
-    expiry = {part.database: part.expiry for part in manifest.contents if part.expiry}
-    level, history = manifest.recorded_level, manifest.history
-    return _written(_extended(backup, level, history, manifest.accounts, expiry))
-
-
-def _extended(
-    backup: _ExtendedFile,
-    level: int = levels.UNRECORDED,
-    history: History | dict[str, Any] | None = None,
-    accounts: Accounts = NO_ACCOUNTS,
-    expiry: dict[str, _Policies] | None = None,
-) -> _ExtendedFile:
-    uids = {user.name: user.uid for user in accounts.users if user.uid}
-    return replace(
-        backup,
-        level=level or UNSET,
-        level_sha256=_seal_of_field(level or UNSET),
-        history=msgspec.to_builtins(history) or UNSET,
-        history_sha256=_seal_of_field(history or UNSET),
-        uids_sha256=_seal_of_field(uids or UNSET),
-        expiry=expiry or UNSET,
-        expiry_sha256=_seal_of_field(expiry or UNSET),
-    )
-
-
-def _extensions_of(backup: _ExtendedFile, accounts: Accounts) -> tuple[int, History | None]:
-    level, history = backup.level or levels.UNRECORDED, backup.history or None
-    expected = _extended(backup, level, history, accounts, backup.expiry or None)
-    _require(expected == backup, "its hash does not match")
-    return level, _read(msgspec.json.encode(history), History) if history else None
+    return manifest_file.encode(manifest_file.sealed(file))
 
 
 def decode_manifest(content: bytes) -> Manifest:
-    """Decode and validate ``backup.json``. Raises BackupDamaged."""
-    format_ = _read(content, _Format).format
+    """Decode and validate a ``backup.json`` of the current format. Raises BackupDamaged."""
+    if (format_ := manifest_file.format_in(content)) != MANIFEST_FORMAT:
+        known = f"this program reads 1 to {MANIFEST_FORMAT}"
+        raise BackupDamaged(f"backup.json has format {format_}, and {known}")
     try:
-        if format_ == FORMAT:
-            manifest = _decode_plain(_read(content, _ManifestFile))
-        elif format_ in _FORMATS_WITH_PARTS.values():
-            manifest = _decode_with_parts(_read(content, _FileWithParts))
-        else:
-            known = f"this program reads {FORMAT} to {max(_FORMATS_WITH_PARTS.values())}"
-            raise BackupDamaged(f"backup.json has format {format_}, and {known}")
-        for key in manifest.api_keys:
-            parse_timestamp(key.created_at, where="created_at")
-            parse_timestamp(key.expires_at or key.created_at, where="expires_at")
+        return _manifest_in(manifest_file.verified(content))
     except InvalidRequest as error:
         raise BackupDamaged(f"backup.json is damaged: {error.detail}") from None
-    return manifest
 
 
-def _decode_plain(backup: _ManifestFile) -> Manifest:
-    accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
-    sealed = UNSET if backup.accounts is UNSET else _as_sealed(accounts)
-    seals = _seal(backup), _seal_of_field(sealed)
-    _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
-    part = _contents(backup, backup, DEFAULT_NAME)
-    return combined(part.span, [part], backup.api_keys, accounts, *_extensions_of(backup, accounts))
+def _manifest_in(file: ManifestFile) -> Manifest:
+    span = _span(file.cluster, file)
+    parts = [_contents(file, part) for part in file.parts]
+    require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
+    for key in file.api_keys:
+        parse_timestamp(key.created_at, where="created_at")
+        parse_timestamp(key.expires_at or key.created_at, where="expires_at")
+    history = None
+    if file.history:
+        history = manifest_file.decode(msgspec.json.encode(file.history), History)
+    had_level = (file.level or 0) < _LAST_LEVEL
+    return combined(span, parts, file.api_keys, file.accounts, history, had_level=had_level)
 
 
-def _decode_with_parts(backup: _FileWithParts) -> Manifest:
-    _require(backup.sha256 == _seal_with_parts(backup), "its hash does not match")
-    span = _span(backup.cluster, backup)
-    parts = [_contents(backup, part, part.database) for part in backup.parts]
-    _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
-    extensions = _extensions_of(backup, backup.accounts)
-    return combined(span, parts, backup.api_keys, backup.accounts, *extensions)
-
-
-def _contents(backup: _ExtendedFile, part: _ManifestFile | _Part, database: str) -> Manifest:
-    _require(len(part.sums) == part.partition_count, "it contradicts itself")
+def _contents(file: ManifestFile, part: Part) -> Manifest:
+    require(len(part.sums) == part.partition_count, "it contradicts itself")
     return Manifest(
-        span=_span(backup.cluster, part),
-        database=database,
+        span=_span(file.cluster, part),
+        database=part.database,
         partition_count=part.partition_count,
         pages=tuple(parse_cid(page, "pages") for page in part.pages),
         sums=tuple(int(total, 16) for total in part.sums),
         rows=part.rows,
         size=part.bytes,
         indexes=part.indexes,
-        expiry=(backup.expiry or {}).get(database, ()),
+        expiry=(file.expiry or {}).get(part.database, ()),
     )
 
 
-def _span(cluster: str, times: _JobFile | _Part) -> Span:
+def _span(cluster: str, times: Head | Part) -> Span:
     after = None if times.after is None else parse_timestamp(times.after, where="after")
     span = Span(cluster, after, parse_timestamp(times.upto, where="upto"))
-    _require((after or 0) < span.upto, "it contradicts itself")
+    require((after or 0) < span.upto, "it contradicts itself")
     return span
 
 
@@ -434,60 +256,5 @@ def _is_within(part: Span, backup: Span) -> bool:
     return backup.after <= (part.after or part.upto) and part.upto <= backup.upto
 
 
-def _require(holds: bool, otherwise: str) -> None:
-    if not holds:
-        raise BackupDamaged(f"backup.json is damaged: {otherwise}")
-
-
 def _times(span: Span) -> tuple[str | None, str]:
     return None if span.after is None else format_timestamp(span.after), format_timestamp(span.upto)
-
-
-def _seal(backup: _ManifestFile) -> str:
-    """Omits the fields that earlier releases can ignore, since they must compute the same hash."""
-    indexes = tuple(
-        replace(
-            one,
-            for_relationships=one.for_relationships and bool(one.unique),
-            composite=() if one.unique else one.composite,
-        )
-        for one in backup.indexes
-    )
-    sealed = replace(backup, indexes=indexes, sha256="", accounts=UNSET, accounts_sha256=UNSET)
-    return digest_of(msgspec.json.encode(_extended(sealed))).hex()
-
-
-def _seal_with_parts(backup: _FileWithParts) -> str:
-    sealed = _extended(replace(backup, sha256="", accounts=_as_sealed(backup.accounts)))
-    return digest_of(msgspec.json.encode(sealed)).hex()
-
-
-def _as_sealed(accounts: Accounts) -> tuple[object, ...]:
-    """Return a value that is encoded as the oldest release that reads these accounts would."""
-    users, roles = accounts.users, accounts.roles
-    match accounts.needed_version:
-        case 0:
-            return _cut(users, "uid"), _cut(roles, "rules"), accounts.limited_keys
-        case versions.ROLE_RULES:
-            return users, _cut(roles, "action_rules"), accounts.limited_keys
-    return astuple(accounts)
-
-
-def _cut(entries: Sequence[msgspec.Struct], field: str) -> tuple[tuple[Any, ...], ...]:
-    """Return each entry's values before ``field``."""
-    return tuple(astuple(entry)[: entry.__struct_fields__.index(field)] for entry in entries)
-
-
-def _seal_of_field(value: object) -> str | UnsetType:
-    return UNSET if value is UNSET else digest_of(msgspec.json.encode(value)).hex()
-
-
-def _written(content: msgspec.Struct) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(content), indent=1) + b"\n"
-
-
-def _read[T](content: bytes, shape: type[T]) -> T:
-    try:
-        return msgspec.json.decode(content, type=shape)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise BackupDamaged(f"backup.json is damaged: {str(error)[:200]}") from None

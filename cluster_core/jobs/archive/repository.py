@@ -13,6 +13,7 @@ import re
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from cluster_core.catalog.manifest_file import CLUSTER_PATTERN
 from cluster_core.common.hlc import COUNTER_BITS, COUNTER_MAX, TIMESTAMP_MAX, parse_timestamp
 from cluster_core.common.ports import Target
 from cluster_core.common.types import Digest, Timestamp
@@ -20,7 +21,6 @@ from cluster_core.errors import BackupDamaged, NotFound, TargetFailed, TooLarge
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster, of_database
 from cluster_core.jobs.archive.manifests import (
-    CLUSTER_PATTERN,
     MANIFEST_BYTES_MAX,
     Manifest,
     Span,
@@ -29,6 +29,7 @@ from cluster_core.jobs.archive.manifests import (
     encode_manifest,
 )
 from cluster_core.jobs.archive.segments import PACKED_BYTES_MAX, Segment, decode_page
+from cluster_core.migrations import migrate_manifest
 
 __all__ = ["BackupRepository", "Catalogue", "time_of"]
 
@@ -168,7 +169,7 @@ class BackupRepository:
         content = await self.target.get(f"{folder}/{MANIFEST}", MANIFEST_BYTES_MAX)
         if content is None:
             return None
-        manifest = decode_manifest(content)
+        manifest = decode_manifest(migrate_manifest(content))
         if manifest.span.folder != folder:
             raise BackupDamaged(f"{MANIFEST} belongs to {manifest.span.folder}")
         return manifest

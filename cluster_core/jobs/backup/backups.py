@@ -84,7 +84,6 @@ class Backups:
         config: ClusterConfig,
         steady_s: Callable[[], float],
         credentials: Callable[[float], Awaitable[Credentials]],
-        compatibility_level: Callable[[], int],
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
@@ -112,7 +111,6 @@ class Backups:
             clock=clock,
             config=config,
             credentials=credentials,
-            compatibility_level=compatibility_level,
         )
         self._meta = meta
         self._closed = closed

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from cluster_core.catalog import journal
 from cluster_core.catalog.credentials import ApiKey
+from cluster_core.catalog.manifest_file import ArchivedIndex, ArchivedKey
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import (
@@ -13,7 +14,7 @@ from cluster_core.graph.indexes.definitions import (
     is_constraint,
     name_of,
 )
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, IndexLife, Span
+from cluster_core.jobs.archive.manifests import History, IndexLife, Span
 from cluster_core.jobs.backup.sources import Part
 from cluster_core.replication.evaluation import Evaluation
 
@@ -52,7 +53,6 @@ def history_of(meta: Evaluation, span: Span, parts: Sequence[Part]) -> History |
             for life in _lives(meta.for_database(database), name, read)
         ),
         tuple(it for it in read.changes if isinstance(it, journal.CredentialsChanged)),
-        tuple(it for it in read.changes if isinstance(it, journal.LevelRaised)),
     )
 
 

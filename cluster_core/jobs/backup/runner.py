@@ -78,7 +78,6 @@ class RunnerContext:
     clock: HybridClock
     config: ClusterConfig
     credentials: Callable[[float], Awaitable[Credentials]]
-    compatibility_level: Callable[[], int]
 
 
 class BackupRunner:
@@ -283,9 +282,8 @@ class BackupRunner:
             if not finished:
                 raise self._nothing_left([part.name for part in parts])
             api_keys = tuple(map(archived_key, credentials.keys))
-            level = self._context.compatibility_level()
             history = history_of(self._led, span, parts)
-            manifest = combined(span, finished, api_keys, credentials.accounts, level, history)
+            manifest = combined(span, finished, api_keys, credentials.accounts, history)
             await repository.finish(manifest)
         return manifest
 

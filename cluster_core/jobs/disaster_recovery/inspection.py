@@ -9,6 +9,7 @@ import msgspec
 
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers
+from cluster_core.catalog.servers.replica_records import NOBODY, read_replica_record
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
 from cluster_core.errors import InvalidRequest
@@ -19,7 +20,6 @@ from cluster_core.jobs.disaster_recovery.databases import (
     stored_groups,
 )
 from cluster_core.jobs.disaster_recovery.salvage import read_salvaged
-from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_replica_record
 from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
 from cluster_core.raft.membership import ConfigurationLog
 from cluster_core.raft.messages import CONFIGURATION, Entry

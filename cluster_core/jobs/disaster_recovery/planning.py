@@ -176,14 +176,13 @@ def _first_list(
     remains: Sequence[StoreInspection],
     meta_state: Sequence[tuple[bytes, bytes]],
 ) -> MemberList:
-    """Return the new member list, with the old cluster's version and compatibility level."""
+    """Return the new member list, with the old cluster's version."""
     lists = [store.known.members for store in remains]
     if stored := dict(meta_state).get(keys.state(META_GROUP, MEMBERS)):
         lists.append(msgspec.msgpack.decode(stored, type=MemberList))
     return msgspec.structs.replace(
         initial_members(initial_cluster),
         cluster_version=max(members.cluster_version for members in lists),
-        recorded_level=max(members.recorded_level for members in lists),
     )
 
 

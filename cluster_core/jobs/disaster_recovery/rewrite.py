@@ -3,6 +3,11 @@
 from itertools import chain
 
 from cluster_core.catalog.servers.identity import Identity, membership_records
+from cluster_core.catalog.servers.replica_records import (
+    LocalReplicaRecord,
+    encode_replica_record,
+    read_replica_record,
+)
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import InvalidRequest
@@ -14,11 +19,6 @@ from cluster_core.jobs.disaster_recovery.databases import (
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, inspect
 from cluster_core.jobs.disaster_recovery.planning import RecoveryPlan
 from cluster_core.jobs.disaster_recovery.salvage import SALVAGED_KEY, read_salvaged
-from cluster_core.jobs.rebalance.local_replicas import (
-    LocalReplicaRecord,
-    encode_replica_record,
-    read_replica_record,
-)
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.command import Command, encode_command

@@ -17,6 +17,12 @@ import msgspec
 
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.initial_placement import partition_table
+from cluster_core.catalog.servers.replica_records import (
+    NOBODY,
+    LocalReplicaRecord,
+    encode_replica_record,
+    read_replica_record,
+)
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
 from cluster_core.common.types import (
@@ -40,12 +46,6 @@ from cluster_core.jobs.disaster_recovery.databases import (
     catalog_in,
     first_tables,
     stored_groups,
-)
-from cluster_core.jobs.rebalance.local_replicas import (
-    NOBODY,
-    LocalReplicaRecord,
-    encode_replica_record,
-    read_replica_record,
 )
 from cluster_core.raft.messages import Entry, HardState
 from cluster_core.replication.command import Command, decode_command

@@ -16,7 +16,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.meta_group import MetaGroup
@@ -112,7 +111,6 @@ class IngestDriver:
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         clock: HybridClock,
         on_change: Callable[[IngestJob], None],
     ) -> None:
@@ -125,7 +123,6 @@ class IngestDriver:
         self._new = new_databases
         self._chains = ChainCache(targets)
         self._credentials = credentials
-        self._compatibility = compatibility
         self._clock = clock
         self._on_change = on_change
         self._seen: tuple[int, IngestJob | None] = (-1, None)
@@ -363,7 +360,6 @@ class IngestDriver:
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)
             declare_in(draft, evaluation, conflicted)
-        self._compatibility.adopt(draft, evaluation, job.level)
         source = job.archived or self._name
         self._credentials.protect(
             draft, evaluation, job.accounts, job.denials, source=source, name=self._name

@@ -24,7 +24,6 @@ from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.reports.status import RestoreNote, RestoreState, RestoreStatus
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
 from cluster_core.replication.evaluation import Evaluation
@@ -197,8 +196,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     part_of: int = 0
     """For a part job: the turn of the job of ``neo4j``."""
     others: OtherDatabases = OtherDatabases()
-    level: int = levels.UNRECORDED
-    """The compatibility level that the cluster adopts when it opens."""
+    retired_level: int = 0
+    """Unused. It stays because fields are read by position."""
     is_unprotected: bool = False
     """True if the backup's cluster required credentials, and the job leaves this one without."""
     notes: tuple[RestoreNote, ...] = ()

@@ -23,11 +23,11 @@ from cluster_core.catalog.credentials import (
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import WARNING_PREFIX, RestoreNote
-from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.graph.model.temporal.types import Duration
-from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.ingest.point_in_time import Revoked
+from cluster_core.migrations.compatibility_level import LEVEL_LOST
 
 __all__ = [
     "NO_JOURNAL",
@@ -213,12 +213,8 @@ def of_administrators(kept: Credentials) -> Iterator[RestoreNote]:
         yield RestoreNote(f"the {name} is a later administrator, since no earlier one is left")
 
 
-def of_level(level: int, current: int) -> RestoreNote:
-    return RestoreNote(
-        f"the compatibility level becomes that of the backup, {levels.NAMES[level]}"
-        + ", so Cypher creates no database and no first user" * (level == levels.SINGLE_DATABASE),
-        _cypher(f"ALTER DBMS SET COMPATIBILITY LEVEL '{levels.NAMES[current]}'"),
-    )
+def of_level(backup: Manifest) -> list[RestoreNote]:
+    return [RestoreNote(LEVEL_LOST)] if backup.had_level else []
 
 
 def bounded(notes: list[RestoreNote]) -> tuple[RestoreNote, ...]:

@@ -20,7 +20,6 @@ from cluster_core.catalog.access.denials import (
     missing_in,
     united,
 )
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import Accounts, Alias, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for
@@ -29,7 +28,6 @@ from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, rfc3
 from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
-from cluster_core.common.versioning import levels
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, TooLarge, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -49,7 +47,6 @@ from cluster_core.jobs.ingest.point_in_time import (
     credentials_at,
     history_at,
     indexes_at,
-    level_at,
     revoked,
 )
 from cluster_core.replication.clock_skew import VerifiedWallClock
@@ -78,8 +75,6 @@ class RestoreRequest(NamedTuple):
     cluster: str | None
     as_of: Timestamp | None
     forget_keys: bool
-    level: int = levels.UNRECORDED
-    """The compatibility level to adopt instead of the backup's."""
 
 
 class RestorePlanner:
@@ -90,7 +85,6 @@ class RestorePlanner:
         cluster_id: str,
         targets: Targets,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         clock: HybridClock,
         wall: VerifiedWallClock,
         config: ClusterConfig,
@@ -98,7 +92,6 @@ class RestorePlanner:
         self._cluster_id = cluster_id
         self._targets = targets
         self._credentials = credentials
-        self._compatibility = compatibility
         self._clock = clock
         self._wall = wall
         self._config = config
@@ -130,7 +123,6 @@ class RestorePlanner:
             api_keys=credentials.keys,
             accounts=replace(credentials.accounts, aliases=_aliases_in(chain)),
             denials=denials,
-            level=self._level_of(request, chain),
             is_unprotected=not with_keys and self._exposes(last),
         )
         if parts:
@@ -139,7 +131,7 @@ class RestorePlanner:
             job = replace(job, others=others, base=chain.backups[0].span.upto)
         for part in parts.values():
             self.of_part(job, part)  # refuse now what would block the restore later
-        return self._with_notes(self._bounded(job), request, remarks)
+        return replace(self._bounded(job), notes=notes.bounded([*notes.of_level(last), *remarks]))
 
     async def _credentials_of(
         self, request: RestoreRequest, chain: Chain
@@ -238,8 +230,6 @@ class RestorePlanner:
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
         job = replace(job, archived=archived, is_unprotected=self._exposes(last))
         sources = _accounts_around(chain)
-        if name == DEFAULT_NAME:
-            job = replace(job, level=self._level_of(request, chain))
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
             sources.append(self._own_credentials().accounts)
@@ -250,7 +240,9 @@ class RestorePlanner:
         remarks[:0] = self._label_warnings([name], denials, Credentials())
         remarks += _schema_notes(chain, name)
         require_room_for(len(job.indexes), self._config.limits)
-        return self._with_notes(self._bounded(job), request, remarks), count
+        if name == DEFAULT_NAME:
+            remarks[:0] = notes.of_level(last)
+        return replace(self._bounded(job), notes=notes.bounded(remarks)), count
 
     def of_clone(
         self, snapshot: Manifest, name: str, current: Iterable[IndexDefinition], *, is_past: bool
@@ -325,21 +317,6 @@ class RestorePlanner:
             keeps_keys=is_alike and not request.forget_keys,
             wait_until=0 if are_found or request.forget_keys else self._expiry(chain),
         )
-
-    def _level_of(self, request: RestoreRequest, chain: Chain) -> int:
-        """A cluster with other databases has programs of its own, and so keeps its level."""
-        if request.level or self._compatibility.has_second_database():
-            return request.level
-        recorded = level_at(chain.backups[-1], chain.as_of)
-        return recorded or max(backup.level for backup in chain.backups)
-
-    def _with_notes(
-        self, job: IngestJob, request: RestoreRequest, remarks: list[RestoreNote]
-    ) -> IngestJob:
-        current = self._compatibility.level()
-        if not request.level and self._compatibility.level_after_adopting(job.level) < current:
-            remarks = [notes.of_level(job.level, min(current, levels.NEWEST)), *remarks]
-        return replace(job, notes=notes.bounded(remarks))
 
     def _expiry(self, chain: Chain) -> Timestamp:
         return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)

@@ -1,4 +1,4 @@
-"""Point-in-time definitions: the indexes, credentials and level that a restore brings back.
+"""Point-in-time definitions: the indexes and credentials that a restore brings back.
 
 A manifest has those of the time when it was written, and a history that undoes later changes. If
 the history is missing or begins too late, they stay as they are, and the restore lists how they
@@ -13,10 +13,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import ApiKey, Credentials, User, id_of
+from cluster_core.catalog.manifest_file import ArchivedIndex, ArchivedKey
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, Manifest
+from cluster_core.jobs.archive.manifests import History, Manifest
 
 __all__ = [
     "Revoked",
@@ -24,7 +25,6 @@ __all__ = [
     "credentials_at",
     "history_at",
     "indexes_at",
-    "level_at",
     "revoked",
 ]
 
@@ -59,13 +59,6 @@ def credentials_at(backup: Manifest, moment: Timestamp) -> Credentials:
             if change.at > moment:
                 credentials = credentials.overlaid(change.replaced, dropping=change.added)
     return credentials
-
-
-def level_at(backup: Manifest, moment: Timestamp) -> int:
-    """Return the recorded compatibility level, which may be ``UNRECORDED``."""
-    history = history_at(backup, moment)
-    later = (it.before for it in history.levels if it.at > moment) if history else iter(())
-    return next(later, backup.recorded_level)
 
 
 class Revoked(NamedTuple):

@@ -12,7 +12,6 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.schema.indexes import require_room_for
 from cluster_core.common.config import ClusterConfig
@@ -86,7 +85,6 @@ class Restores:
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
@@ -105,7 +103,6 @@ class Restores:
             new_databases=new_databases,
             targets=targets,
             credentials=credentials,
-            compatibility=compatibility,
             clock=clock,
             on_change=on_change,
         )

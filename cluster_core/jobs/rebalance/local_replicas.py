@@ -18,35 +18,29 @@ created again: a rebuilt meta replica may be older than the replicas beside it.
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final
 
-import msgspec
-
 from cluster_core.catalog.database_table import DatabaseInfo
-from cluster_core.catalog.servers.initial_placement import initial_entry, partition_table
 from cluster_core.catalog.servers.placements import Placements
+from cluster_core.catalog.servers.replica_records import (
+    NOBODY,
+    LocalReplicaRecord,
+    encode_replica_record,
+    read_replica_record,
+)
 from cluster_core.common.ports import FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.scheduling.deadlines import Ticker
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
+from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
 from cluster_core.errors import KotobaError
 from cluster_core.raft import UNKNOWN, Configuration
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable
 
-__all__ = [
-    "NOBODY",
-    "LocalReplicaRecord",
-    "LocalReplicas",
-    "encode_replica_record",
-    "first_records",
-    "newcomer_records",
-    "read_replica_record",
-]
+__all__ = ["LocalReplicas"]
 
 log = logging.getLogger("kotoba.replicas")
 
@@ -55,45 +49,6 @@ LOOK_EVERY_S: Final = 0.1
 
 CHANGES_MAX: Final = 128
 """The most replicas that one turn creates or removes, so that heartbeats stay on time."""
-
-NOBODY: Final[ReplicaId] = 0
-
-
-class LocalReplicaRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The ids of a group's local replica and of the last one removed from this server."""
-
-    here: ReplicaId = NOBODY
-    removed: ReplicaId = NOBODY
-
-
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(LocalReplicaRecord).decode
-
-
-def encode_replica_record(
-    group: GroupId, replica_record: LocalReplicaRecord
-) -> tuple[bytes, bytes]:
-    """Return the record's key and value in the RAFT family."""
-    return keys.replica_record(group), _encode(replica_record)
-
-
-def first_records(initial_cluster: InitialCluster, node: NodeId) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a bootstrapping server's RAFT pairs: the first meta log entry and replica records."""
-    yield from initial_entry(initial_cluster)
-    for group, table in partition_table(initial_cluster).items():
-        here = table.replica_at(node)
-        if here is not None:
-            yield encode_replica_record(group, LocalReplicaRecord(here))
-
-
-def newcomer_records(number: ReplicaId) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a joining server's RAFT pairs. It has only an empty replica of the meta group."""
-    yield encode_replica_record(META_GROUP, LocalReplicaRecord(number))
-
-
-def read_replica_record(engine: Engine, group: GroupId) -> LocalReplicaRecord:
-    value = engine.get(RAFT, keys.replica_record(group))
-    return LocalReplicaRecord() if value is None else _decode(value)
 
 
 class LocalReplicas:

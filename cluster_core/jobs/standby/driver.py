@@ -14,7 +14,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
@@ -63,7 +62,6 @@ class StandbyDriver:
         closed: ClosedTimestamps,
         pins: Pins,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         clock: HybridClock,
         limits: LimitConfig,
         on_change: Callable[[FollowState], None],
@@ -79,7 +77,6 @@ class StandbyDriver:
         self._closed = closed
         self._pins = pins
         self._credentials = credentials
-        self._compatibility = compatibility
         self._clock = clock
         self._limits = limits
         self._on_change = on_change
@@ -130,7 +127,6 @@ class StandbyDriver:
             link,
             database.standby_partitions,
             self._credentials,
-            self._compatibility,
             self._clock,
             self._limits,
         )

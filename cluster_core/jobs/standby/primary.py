@@ -12,7 +12,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import Accounts
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
@@ -71,7 +70,6 @@ class Primary:
         others: OtherDatabases,
         backups: Backups,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         restart_fence: RestartFence,
         address: str,
     ) -> None:
@@ -85,7 +83,6 @@ class Primary:
         self._backups = backups
         self._listing = Listing(others, closed, clock)
         self._credentials = credentials
-        self._compatibility = compatibility
         self._restart_fence = restart_fence
         self._address = address
         meta.serve(_CHANGE, self._serve_change)
@@ -126,7 +123,7 @@ class Primary:
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
-        return encode(replace(answer, now=self._clock.now(), level=self._compatibility.level()))
+        return encode(replace(answer, now=self._clock.now()))
 
     def _require_meant(self, asked: StandbyRequest) -> None:
         if asked.follower == self._cluster_id:

@@ -25,16 +25,15 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.databases import DATABASES_MAX, PARTITIONS_MAX
+from cluster_core.catalog.manifest_file import CLUSTER_PATTERN
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
-from cluster_core.common.versioning import levels
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, target_of
-from cluster_core.jobs.archive.manifests import CLUSTER_PATTERN
 from cluster_core.jobs.archive.rows import is_label
 from cluster_core.jobs.standby.state import StandbyState
 from cluster_core.replication.mode import ModeName
@@ -137,8 +136,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
     databases: Annotated[list[ListedDatabase], Meta(max_length=DATABASES_MAX)] = []
-    level: int = levels.UNRECORDED
-    """The compatibility level."""
+    retired_level: int = 5
+    """Constant: a standby of 0.9.0 adopts it as its compatibility level."""
     partition_count: Annotated[int, Meta(ge=0, lt=1 << 16)] = 0
     """The count to which places and idempotency records refer; 0 if it is the request's."""
 
@@ -190,14 +189,7 @@ def _decode_answer(body: bytes) -> PrimaryResponse:
     answer = _decode_any_answer(body)
     if not answer.is_sound():
         raise msgspec.ValidationError("invalid response")
-    return msgspec.structs.replace(answer, level=answer.level or _implied_level(body))
-
-
-def _implied_level(body: bytes) -> int:
-    """Return the level of a primary that sends none. Before 0.4.0, it sends no accounts either."""
-    count = len(msgspec.msgpack.decode(body, type=list[msgspec.Raw]))
-    has_accounts = "accounts" in PrimaryResponse.__struct_fields__[:count]
-    return levels.ADMINISTRATION if has_accounts else levels.SINGLE_DATABASE
+    return answer
 
 
 def change_in(body: bytes) -> str:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from cluster_core.catalog import journal
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
 from cluster_core.catalog.schema.expiry_policies import policies_of, set_policies_in
@@ -55,7 +54,6 @@ class WindowPuller:
         link: PrimaryLink,
         partitions: StandbyPartitions,
         credentials: CredentialTable,
-        compatibility: Compatibility,
         clock: HybridClock,
         limits: LimitConfig,
     ) -> None:
@@ -64,7 +62,6 @@ class WindowPuller:
         self._link = link
         self._partitions = partitions
         self._credentials = credentials
-        self._compatibility = compatibility
         self._clock = clock
         self._limits = limits
         self._span = SPAN_MIN
@@ -167,7 +164,6 @@ class WindowPuller:
         ) -> StandbyState:
             if not self._meta.database:
                 self._credentials.borrow(draft, evaluation, answer.credentials)
-                self._compatibility.adopt(draft, evaluation, answer.level)
             if answer.partition_count not in (0, self._partitions.partitions.count):
                 note_other_count(evaluation, draft)
             return replace(

@@ -12,7 +12,6 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.databases import Databases
@@ -28,7 +27,6 @@ from cluster_core.common.reports.status import (
     FollowStatus,
 )
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.common.versioning import levels
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound, ReadOnly
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.backup.definitions import archived_expiry
@@ -66,7 +64,6 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     api_keys: list[ApiKey]
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
-    level: int = levels.UNRECORDED
 
 
 _BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
@@ -91,7 +88,6 @@ class Standby:
         catalog: Databases,
         open_database: Callable[[DatabaseInfo], OpenDatabase],
         credentials: CredentialTable,
-        compatibility: Compatibility,
         size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
@@ -102,7 +98,6 @@ class Standby:
         self._pins = backups.pins
         self._restores = open_database(catalog.default).restores
         self._credentials = credentials
-        self._compatibility = compatibility
         self._link = PrimaryLink(
             other,
             initial_cluster.cluster_id,
@@ -123,7 +118,6 @@ class Standby:
             others=others,
             backups=backups,
             credentials=credentials,
-            compatibility=compatibility,
             restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
         )
@@ -135,7 +129,6 @@ class Standby:
             closed=closed,
             pins=backups.pins,
             credentials=credentials,
-            compatibility=compatibility,
             clock=clock,
             limits=config.limits,
             on_change=on_change,
@@ -163,7 +156,6 @@ class Standby:
             answer.api_keys,
             answer.accounts,
             answer.has_databases,
-            answer.level,
         )
         return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
 
@@ -263,7 +255,6 @@ class Standby:
             begin_copy(request.address, evaluation, draft)
             credentials = Credentials(tuple(request.api_keys), request.accounts)
             self._credentials.borrow(draft, evaluation, credentials)
-            self._compatibility.adopt(draft, evaluation, request.level)
             return StandbyState(
                 "copying", request.other, request.address, awaits_databases=request.has_databases
             )

@@ -25,8 +25,6 @@ from typing import Final, Literal
 import msgspec
 
 from cluster_core.common.types import NodeId, ReplicaId
-from cluster_core.common.versioning import levels
-from cluster_core.common.versioning.versions import COMPATIBILITY_LEVELS
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
@@ -114,14 +112,10 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
     """True once removed members have been dropped. Any name may then have been used as an id."""
     cluster_version: int = FIRST_CLUSTER_VERSION
     """The newest protocol that every member supports (``catalog/servers/cluster_version.py``)."""
-    recorded_level: int = levels.UNRECORDED
+    retired_level: int = 0
+    """Read only by ``migrations/compatibility_level.py``."""
 
     # Queries.
-
-    @property
-    def level(self) -> int:
-        """The compatibility level (``catalog/compatibility.py``)."""
-        return self.recorded_level or levels.implied_by(self.cluster_version)
 
     def __iter__(self) -> Iterator[Member]:
         """Iterate over the members that are not removed."""
@@ -314,19 +308,12 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         return msgspec.structs.replace(self, version=self.version + 1, voters=voters)
 
     def upgrade(self, cluster_version: int) -> MemberList:
-        """Raise the cluster version. It never falls, and leaves the compatibility level."""
+        """Raise the cluster version. It never falls."""
         if cluster_version <= self.cluster_version:
             return self
-        level = self.level if cluster_version >= COMPATIBILITY_LEVELS else levels.UNRECORDED
         return msgspec.structs.replace(
-            self, version=self.version + 1, cluster_version=cluster_version, recorded_level=level
+            self, version=self.version + 1, cluster_version=cluster_version
         )
-
-    def record_level(self, level: int) -> MemberList:
-        """Raise the recorded compatibility level, if the cluster version has one."""
-        if level <= self.recorded_level or self.cluster_version < COMPATIBILITY_LEVELS:
-            return self
-        return msgspec.structs.replace(self, version=self.version + 1, recorded_level=level)
 
     def _with_states(
         self, state: State, node_ids: Collection[NodeId], of: tuple[State, ...] = ()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster_core.catalog.servers.replica_records import read_replica_record
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, RAFT
@@ -13,7 +14,6 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import OutcomeUnknown, RetryError, StorageFull
 from cluster_core.graph.requests.operations import CreateNode
-from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from cluster_core.scan.plan import Count
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys

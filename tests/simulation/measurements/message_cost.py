@@ -20,10 +20,10 @@ from benchmarks.harness.command import say
 from benchmarks.harness.usage import core_percent
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers
+from cluster_core.catalog.servers.replica_records import first_records
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest
 from cluster_core.graph.requests.operations import CreateNode
-from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.scan.plan import Count, Get
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile

@@ -11,14 +11,11 @@ from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import DatabaseRow
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.servers.placements import Placements
+from cluster_core.catalog.servers.replica_records import LocalReplicaRecord, read_replica_record
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, name_of
 from cluster_core.jobs.rebalance import local_replicas
-from cluster_core.jobs.rebalance.local_replicas import (
-    LocalReplicaRecord,
-    LocalReplicas,
-    read_replica_record,
-)
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.topology.placement.table import GroupTable
 from tests.simulation.harness.world import World

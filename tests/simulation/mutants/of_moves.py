@@ -5,14 +5,11 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.servers import placements
 from cluster_core.catalog.servers.placements import Placements
+from cluster_core.catalog.servers.replica_records import LocalReplicaRecord, read_replica_record
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.jobs.rebalance import local_replicas, replica_mover
-from cluster_core.jobs.rebalance.local_replicas import (
-    LocalReplicaRecord,
-    LocalReplicas,
-    read_replica_record,
-)
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
 from cluster_core.raft import Change, Configuration, decode_configuration, leadership
 from cluster_core.raft.membership import changed
 from cluster_core.raft.messages import Message

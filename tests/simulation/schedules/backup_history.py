@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
+from cluster_core.catalog.manifest_file import ArchivedIndex, ArchivedKey
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.model.blocks import (
@@ -18,7 +19,7 @@ from cluster_core.graph.model.blocks import (
     next_block,
 )
 from cluster_core.graph.model.records import VERTEX
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
+from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, hash_of, home_of, sum_of
 from cluster_core.jobs.archive.segments import Segment, encode_page

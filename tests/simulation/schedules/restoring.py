@@ -15,6 +15,7 @@ import msgspec
 import pytest
 
 from cluster_core.catalog.credentials import Accounts, User
+from cluster_core.catalog.manifest_file import ArchivedKey
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import GATHERED
@@ -30,7 +31,7 @@ from cluster_core.errors import (
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.events import Change
 from cluster_core.graph.requests.operations import DeleteEdge
-from cluster_core.jobs.archive.manifests import ArchivedKey, encode_manifest
+from cluster_core.jobs.archive.manifests import encode_manifest
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, sum_of_digests
 from cluster_core.jobs.archive.segments import Segment, encode_page

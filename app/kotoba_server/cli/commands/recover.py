@@ -31,7 +31,7 @@ from cluster_core.jobs.disaster_recovery import (
     plan,
     rewrite,
 )
-from cluster_core.server.migration import needs_migration
+from cluster_core.migrations import needs_migration
 from cluster_core.storage.sidecar import IDENTITY_COPY
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.salvage import recoverable_store

@@ -11,7 +11,6 @@ from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
-from cluster_core.common.versioning import levels
 from kotoba_client.temporal import KINDS
 from kotoba_server.connection.database import cluster_program
 
@@ -49,9 +48,6 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
         waiting = ", ".join(upgrade["waiting_for"])
         line = f"  upgrade from cluster version {old} to {new}: waiting for {waiting}"
         console.print(Text(line, "yellow"))
-    level = (upgrade or {}).get("compatibility_level")
-    if level and level != levels.NAMES[levels.NEWEST]:
-        console.print(Text(f"  compatibility level {level}"))
     cautions = status["cautions"]
     for caution in cautions:
         console.print(Text(f"  {status['node_id']}: {caution}", "yellow"), soft_wrap=True)

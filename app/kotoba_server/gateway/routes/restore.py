@@ -79,7 +79,6 @@ async def restore(
         forget_keys=request.forget_keys,
         source_database=request.source_database,
         partition_count=request.partition_count,
-        compatibility_level=request.compatibility_level,
     )
     return _respond(status)
 

@@ -75,13 +75,6 @@ class RestoreRequest(RequestModel):
         Annotated[int, Field(ge=1, le=PARTITIONS_MAX)] | None,
         Field(description="For a database that the restore creates. Null means the backup's."),
     ] = None
-    compatibility_level: Annotated[
-        Annotated[str, Field(max_length=8)] | None,
-        Field(
-            examples=["0.5"],
-            description="The compatibility level of a new cluster. Null means the backup's.",
-        ),
-    ] = None
 
 
 class Insistence(RequestModel):

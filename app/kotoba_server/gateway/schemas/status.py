@@ -81,8 +81,6 @@ class Pin(ResponseModel):
 class Upgrade(ResponseModel):
     """The progress of a rolling upgrade."""
 
-    compatibility_level: str | None = None
-
 
 @derived_from(status.ClusterStatus)
 class ClusterStatus(ResponseModel):

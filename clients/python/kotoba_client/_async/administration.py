@@ -139,7 +139,6 @@ class AsyncAdministration(AsyncBase):
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
-        compatibility_level: str | None = None,
     ) -> Restore:
         """Restore a backup into an empty cluster.
 
@@ -153,7 +152,6 @@ class AsyncAdministration(AsyncBase):
         newer = {
             "source_database": source_database,
             "partition_count": partition_count,
-            "compatibility_level": compatibility_level,
         }
         given = {name: value for name, value in newer.items() if value is not None}
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}

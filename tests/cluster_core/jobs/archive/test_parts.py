@@ -7,18 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import Accounts, User
+from cluster_core.catalog.manifest_file import ArchivedIndex
 from cluster_core.common.security.passwords import PasswordHash
 from cluster_core.common.versioning import levels
 from cluster_core.errors import BackupDamaged, NotFound
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import chain_to, expired
-from cluster_core.jobs.archive.manifests import (
-    ArchivedIndex,
-    Span,
-    combined,
-    decode_manifest,
-    encode_manifest,
-)
+from cluster_core.jobs.archive.manifests import Span, combined, decode_manifest, encode_manifest
 from cluster_core.jobs.archive.repository import Catalogue
 from tests.cluster_core.jobs.archive.examples import listed
 

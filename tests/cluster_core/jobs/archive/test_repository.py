@@ -6,13 +6,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.catalog.manifest_file import ArchivedIndex
 from cluster_core.errors import BackupDamaged, InvalidRequest, TargetFailed, TooLarge
-from cluster_core.jobs.archive.manifests import (
-    ArchivedIndex,
-    Span,
-    decode_manifest,
-    encode_manifest,
-)
+from cluster_core.jobs.archive.manifests import Span, decode_manifest, encode_manifest
 from cluster_core.jobs.archive.repository import BackupRepository, time_of
 from cluster_core.jobs.archive.targets import Targets, open_store
 from tests.cluster_core.jobs.archive.examples import listed, shelve, vertex

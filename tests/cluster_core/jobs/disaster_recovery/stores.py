@@ -7,10 +7,10 @@ from typing import Final
 
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers
+from cluster_core.catalog.servers.replica_records import first_records
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, Timestamp
-from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.command import Command, encode_command

@@ -7,9 +7,9 @@ import pytest
 
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers
+from cluster_core.catalog.servers.replica_records import first_records
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.members import initial_members

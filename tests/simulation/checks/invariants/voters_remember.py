@@ -6,8 +6,8 @@
 - A removed replica never returns.
 """
 
+from cluster_core.catalog.servers.replica_records import read_replica_record
 from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
-from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.view import ReplicaView
 

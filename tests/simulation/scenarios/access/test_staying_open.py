@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from cluster_core.catalog.access.users import Users
+from cluster_core.catalog.manifest_file import ArchivedKey
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.errors import Unavailable
-from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.repository import BackupRepository
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from cluster_core.catalog.manifest_file import ArchivedKey
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.model.blocks import first_node_block
-from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.ingest import external_sort, sst_builder

@@ -5,17 +5,14 @@ import asyncio
 import msgspec
 import pytest
 
+from cluster_core.catalog.servers.replica_records import LocalReplicaRecord, read_replica_record
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import RAFT
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from cluster_core.graph.model.events import ClusterEvent
-from cluster_core.jobs.rebalance.local_replicas import (
-    LocalReplicaRecord,
-    LocalReplicas,
-    read_replica_record,
-)
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys
 from cluster_core.topology.membership.members import Member

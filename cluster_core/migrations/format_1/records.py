@@ -1,8 +1,7 @@
-"""Migration of a format-1 data folder to the current format.
+"""Converts the contents of a format-1 store to the current format.
 
-Each server converts its own folder, offline, without its peers. Raft terms, votes, log indexes and
-replica ids are preserved, so elections and transaction recovery afterwards decide exactly what they
-would have decided before. Of each replica:
+Raft terms, votes, log indexes and replica ids are preserved, so elections and transaction recovery
+afterwards decide exactly what they would have decided before. Of each replica:
 
 - The applied state is converted pair by pair.
 - The log entries after the applied index are converted, committed or not. Applied entries are
@@ -14,37 +13,22 @@ it gets the same bytes as one that applied it before the migration. A pair is co
 except for two that need the preceding version of a key: an adjacency tombstone (for the far end of
 the edge) and a change record (for the labels before an update). Every replica has that version if
 the pair is above the GC threshold, and replicas need not agree below it.
-
-The new store is built in the subfolder ``migration``; the old one is only read. Replacing the file
-``CURRENT`` with a marker is the commit point. Before it, the old release can still use the folder
-and an interrupted migration starts over. After it, the old release refuses the folder and an
-interrupted migration only has files left to delete and move.
 """
 
-import errno
-import fcntl
 import logging
-import os
-import re
-import shutil
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
 from hashlib import sha256
 from itertools import chain, pairwise
-from pathlib import Path
 from struct import Struct
 from struct import error as StructError  # noqa: N812
-from tempfile import mkdtemp
 from typing import Final
 
 import msgspec
-from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
 from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER, partition_table
-from cluster_core.common.durable_files import sync_path, write_atomically
+from cluster_core.catalog.servers.replica_records import LocalReplicaRecord, encode_replica_record
 from cluster_core.common.ports import DATA, RAFT
-from cluster_core.common.resources import descriptors
 from cluster_core.common.types import (
     ID_BYTES,
     META_GROUP,
@@ -53,13 +37,7 @@ from cluster_core.common.types import (
     Timestamp,
     id_of,
 )
-from cluster_core.common.versioning.data_format import (
-    FORMAT_AT_START,
-    FORMAT_VERSION,
-    declared_format,
-    has_data,
-)
-from cluster_core.errors import FolderInUse, StorageFailed, StorageFull
+from cluster_core.errors import StorageFailed
 from cluster_core.graph.evaluation.parts import (
     LARGE_DETACH,
     Change,
@@ -72,7 +50,7 @@ from cluster_core.graph.evaluation.parts import (
 from cluster_core.graph.indexes.definitions import PRESENT, content_labels
 from cluster_core.graph.model.blocks import decode_block
 from cluster_core.graph.model.records import first_record, next_record
-from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, encode_replica_record
+from cluster_core.migrations.format_1.old_store import IDENTITY, OldStore, Pair, damaged
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.flush_loop import CEILING_KEY
@@ -80,246 +58,18 @@ from cluster_core.replication.locking.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state
 from cluster_core.storage import RocksEngine, keys
-from cluster_core.storage.log_records import prefix_checksums, suspect_headers
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.placement.initial import Places
 from cluster_core.topology.placement.ring import place
 
-__all__ = ["migrate", "needs_migration"]
+__all__ = ["convert_store"]
 
 log = logging.getLogger("kotoba.migration")
 
-Pair = tuple[bytes, bytes]
-
-_WORK: Final = "migration"
-_VIEW_PREFIX: Final = "migration-view-"
-_SWITCHING: Final = b"migrating from format 1: start the newer version to finish\n"
-"""The content of ``CURRENT`` from the commit point on. No RocksDB opens such a folder."""
-_STORE_FILES: Final = re.compile(r"\d+\.(sst|log)|MANIFEST-\d+")
-_SIDE_FILES: Final = re.compile(r"OPTIONS-.*|LOG(\.old\.\d+)?|IDENTITY|\d+\.dbtmp")
-_FAMILIES: Final = {RAFT: "raft", DATA: "data"}
-
-_BUFFER_BYTES: Final = 16 << 20
 _BATCH_BYTES: Final = 1 << 20
 _PROGRESS_EVERY_S: Final = 5.0
 
-
-def needs_migration(folder: Path) -> bool:
-    """Return True if ``folder`` has a format-1 store, or one whose migration is unfinished.
-
-    The contents decide, because ``FORMAT`` may have been copied from another folder. Changes no
-    file. Raises StorageFailed if the store should be of format 1 and cannot be read.
-    """
-    if not has_data(folder) or (declared_format(folder) or 0) > FORMAT_VERSION:
-        return False
-    if _is_switching(folder):
-        return True
-    try:
-        for manifest in folder.glob("MANIFEST-*"):
-            _check_log_headers(manifest)
-        if _has_later_writes(folder):
-            return False
-        with _OldStore.opened(folder) as old:
-            identity = old.get(RAFT, _IDENTITY)
-        return identity is not None and msgspec.msgpack.decode(identity)[0] == 1
-    except (StorageFailed, OSError) as error:
-        if _looks_like_format_1(folder):
-            raise _refusal(error, folder) from error
-        return False  # the engine reports what is wrong with a store of a later format
-
-
-def migrate(folder: Path) -> None:
-    """Convert ``folder`` to the current format if it needs that, and return when it is durable.
-
-    Raises StorageFailed if the store is damaged or in use, or the disk is full.
-    """
-    if not needs_migration(folder):
-        if (folder / _WORK / "moving").is_dir():  # interrupted after its last rename
-            shutil.rmtree(folder / _WORK, ignore_errors=True)
-        return
-    try:
-        with _locked(folder):
-            if needs_migration(folder) and not _is_switching(folder):  # again, under the lock
-                _build(folder)
-                # The commit point: from here on, the old release refuses the folder.
-                write_atomically(folder / "CURRENT", _SWITCHING, draft=folder / _WORK / "CURRENT")
-            if _is_switching(folder):
-                _switch(folder)
-    except (StorageFailed, StorageFull, OSError) as error:
-        raise _refusal(error, folder) from error
-
-
-def _refusal(error: Exception, folder: Path) -> StorageFailed:
-    is_full = any(os.strerror(code) in str(error) for code in (errno.ENOSPC, errno.EDQUOT))
-    if is_full or isinstance(error, StorageFull):
-        why = "the disk is full; free about as much space as the folder takes, and start again"
-    else:
-        why = str(error)
-    state = "is unfinished" if _is_switching(folder) else "failed, and left the old data unchanged"
-    return StorageFailed(f"the migration from format 1 {state}: {why}", private=str(folder))
-
-
-def _damaged(what: object) -> StorageFailed:
-    return StorageFailed(f"the store is damaged ({what}); restore the folder from a copy")
-
-
-# Files.
-
-
-def _is_switching(folder: Path) -> bool:
-    with suppress(OSError):
-        return (folder / "CURRENT").read_bytes() == _SWITCHING
-    return False
-
-
-def _has_later_writes(folder: Path) -> bool:
-    """Rule out format 1 without replaying a write-ahead log, which would slow down every restart.
-
-    A release that took a format-1 store for its own added a column family, and wrote nothing."""
-    with _rocksdb_errors():
-        families = Rdict.list_cf(str(folder), Options(raw_mode=True))
-    return "gathered" in families and any(wal.stat().st_size for wal in folder.glob("*.log"))
-
-
-def _looks_like_format_1(folder: Path) -> bool:
-    """Recognize format 1 by its key prefix length, for a store that does not open."""
-    with suppress(OSError):
-        return b'{"Fixed":35}' in (folder / "rocksdict-config.json").read_bytes()
-    return declared_format(folder) == 1
-
-
-@contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    """Hold RocksDB's lock on the folder, which keeps out servers of every release."""
-    with open(folder / "LOCK", "ab") as file:
-        try:
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError, PermissionError:
-            raise FolderInUse("another process uses the data folder") from None
-        yield
-
-
-def _build(folder: Path) -> None:
-    """Write the new store to ``migration/built``, durably. A failure frees the space again."""
-    work = folder / _WORK
-    for leftover in (work, *folder.glob(f"{_VIEW_PREFIX}*")):
-        with suppress(FileNotFoundError):
-            shutil.rmtree(leftover)
-    log.warning("migrating the data folder %s from format 1 to %d", folder, FORMAT_AT_START)
-    try:
-        with ExitStack() as stack:
-            old = stack.enter_context(_OldStore.opened(folder))
-            new, scratch = (
-                stack.enter_context(closing(_new_engine(work / name)))
-                for name in ("built", "scratch")
-            )
-            _convert_store(old, new, scratch)
-            new.flush()
-        shutil.rmtree(work / "scratch")
-        for path in (*(work / "built").iterdir(), work / "built", work, folder):
-            sync_path(path)
-    except BaseException:
-        shutil.rmtree(work, ignore_errors=True)
-        raise
-
-
-def _new_engine(path: Path) -> RocksEngine:
-    return RocksEngine(path, block_cache_bytes=_BUFFER_BYTES, write_buffer_bytes=_BUFFER_BYTES)
-
-
-def _switch(folder: Path) -> None:
-    """Replace the old files with the new ones. May be repeated from any point.
-
-    Both stores use the same file names, so a rename of the subfolder records that the old files are
-    gone. ``CURRENT`` moves last."""
-    built, moving = folder / _WORK / "built", folder / _WORK / "moving"
-    if built.exists():
-        for path in list(folder.iterdir()):
-            if _STORE_FILES.fullmatch(path.name) or _SIDE_FILES.fullmatch(path.name):
-                path.unlink()
-        sync_path(folder)
-        built.replace(moving)
-        sync_path(moving.parent)
-    for path in list(moving.iterdir()):
-        if path.name not in ("CURRENT", "LOCK", "RESERVE"):
-            path.replace(folder / path.name)
-    sync_path(folder)
-    (moving / "CURRENT").replace(folder / "CURRENT")
-    sync_path(folder)
-    shutil.rmtree(folder / _WORK, ignore_errors=True)
-    log.warning("the data folder %s now has format %d", folder, FORMAT_AT_START)
-
-
-@contextmanager
-def _rocksdb_errors() -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:  # rocksdict raises bare exceptions
-        if "Corruption" in str(error) or "No such file" in str(error):
-            raise _damaged(error) from None
-        raise StorageFailed(f"the store cannot be read ({error})") from None
-
-
-def _check_log_headers(wal: Path) -> None:
-    """Find the damage that RocksDB misses in the record headers of a write-ahead log.
-
-    It takes a wrong length in the last block for a torn write, and drops the records that follow.
-    On the type of a recycled log, which format 1 never wrote, it loops forever."""
-    for header in suspect_headers(wal):
-        if header.is_foreign or header.checksum in prefix_checksums(header.cut_content or b""):
-            raise _damaged(f"{wal.name} has a bad record header")
-
-
-class _OldStore:
-    """A store opened read-only. Damage is an error, except for a torn tail of the log."""
-
-    def __init__(self, view: Path) -> None:
-        for wal in view.glob("*.log"):
-            _check_log_headers(wal)
-        options = Options(raw_mode=True)
-        options.set_wal_recovery_mode(DBRecoveryMode.tolerate_corrupted_tail_records())
-        options.set_max_open_files(descriptors.for_tables() // 2)
-        families = {name: Options(raw_mode=True) for name in _FAMILIES.values()}
-        with _rocksdb_errors():
-            db = Rdict(str(view), options, families, AccessType.read_only(False))
-            self._families = {one: db.get_column_family(name) for one, name in _FAMILIES.items()}
-
-    @classmethod
-    @contextmanager
-    def opened(cls, folder: Path) -> Iterator[_OldStore]:
-        """Open through a folder of links: even a read-only rocksdict rewrites its settings file."""
-        view = Path(mkdtemp(prefix=_VIEW_PREFIX, dir=folder))
-        try:
-            for path in folder.iterdir():
-                if path.name == "CURRENT" or _STORE_FILES.fullmatch(path.name):
-                    (view / path.name).symlink_to(Path("..", path.name))
-            store = cls(view)
-            try:
-                yield store
-            finally:
-                store._families.clear()
-        finally:
-            shutil.rmtree(view, ignore_errors=True)
-
-    def get(self, family: int, key: bytes) -> bytes | None:
-        with _rocksdb_errors():
-            value: bytes | None = self._families[family].get(key)
-        return value
-
-    def scan(self, family: int, begin: bytes, end: bytes) -> Iterator[Pair]:
-        options = ReadOptions()
-        options.set_total_order_seek(True)
-        options.set_iterate_upper_bound(end)
-        with _rocksdb_errors():
-            cursor = self._families[family].iter(options)
-            cursor.seek(begin)
-            while (key := cursor.key()) is not None:
-                yield key, cursor.value()
-                cursor.next()
-            cursor.status()  # a damaged block looks like the end
-
-
-_Source = _OldStore | RocksEngine
+_Source = OldStore | RocksEngine
 
 
 def _scan_prefix(source: _Source, family: int, prefix: bytes) -> Iterator[Pair]:
@@ -339,7 +89,6 @@ def _write(engine: RocksEngine, family: int, pairs: Iterable[Pair]) -> None:
 
 # Format 1, where it differs from the current one. Its keys name entities by whole digests.
 
-_IDENTITY: Final = keys.NODE_SCOPE + b"identity"
 _PROPOSED: Final = keys.NODE_SCOPE + b"proposed"
 _FOUNDED: Final = keys.NODE_SCOPE + b"founded"
 
@@ -402,7 +151,7 @@ def _in_pairs(flat: list[bytes]) -> Iterator[Pair]:
 # The store.
 
 
-def _convert_store(old: _OldStore, new: RocksEngine, scratch: RocksEngine) -> None:
+def convert_store(old: OldStore, new: RocksEngine, scratch: RocksEngine) -> None:
     try:
         initial_cluster = _convert_server(old, new)
         if initial_cluster is None:
@@ -415,12 +164,12 @@ def _convert_store(old: _OldStore, new: RocksEngine, scratch: RocksEngine) -> No
         raise StorageFailed(f"the store has a record that is not of format 1 ({error})") from error
 
 
-def _convert_server(old: _OldStore, new: RocksEngine) -> InitialCluster | None:
+def _convert_server(old: OldStore, new: RocksEngine) -> InitialCluster | None:
     """Convert the identity, the clock and the founding. Return None if no cluster was founded."""
-    _, name, store_id = _decode_identity(old.get(RAFT, _IDENTITY) or b"")
+    _, name, store_id = _decode_identity(old.get(RAFT, IDENTITY) or b"")
     ceiling = old.get(RAFT, CEILING_KEY) or bytes(_TIME)
     records = {
-        _IDENTITY: msgspec.msgpack.encode((name, store_id)),
+        IDENTITY: msgspec.msgpack.encode((name, store_id)),
         CEILING_KEY: ceiling,
     }
     stored = {key: old.get(RAFT, key) for key in (_PROPOSED, _FOUNDED)}
@@ -488,7 +237,7 @@ class _ReplicaConverter:
     """
 
     def __init__(
-        self, old: _OldStore, scratch: RocksEngine, initial_cluster: InitialCluster, group: GroupId
+        self, old: OldStore, scratch: RocksEngine, initial_cluster: InitialCluster, group: GroupId
     ) -> None:
         self._old = old
         self._scratch = scratch
@@ -533,7 +282,7 @@ class _ReplicaConverter:
         for _, value in _scan_prefix(self._old, RAFT, keys.staged(self._group) + b"\1"):
             checksum, chunk = value[:_DIGEST], value[_DIGEST:]
             if sha256(chunk).digest() != checksum:
-                raise _damaged(f"a snapshot of group {self._group} has a wrong checksum")
+                raise damaged(f"a snapshot of group {self._group} has a wrong checksum")
             _write(self._scratch, DATA, _in_pairs(_decode_chunk(chunk)))
         self._state = self._scratch
         return None if keeps_log else offer
@@ -546,7 +295,7 @@ class _ReplicaConverter:
         start = self._old.get(RAFT, keys.log_start(self._group))
         before, term = _TWO_NUMBERS.unpack(start) if start else (0, 0)
         if before != index:
-            raise _damaged(f"the log of group {self._group} lacks entry {index}")
+            raise damaged(f"the log of group {self._group} lacks entry {index}")
         return int(term)
 
     def _converted_entries(self, first: int) -> Iterator[Entry]:
@@ -554,7 +303,7 @@ class _ReplicaConverter:
         stored = self._old.scan(RAFT, keys.log_entry(self._group, first), end)
         for index, (key, value) in enumerate(stored, first):
             if key != keys.log_entry(self._group, index):
-                raise _damaged(f"the log of group {self._group} lacks entry {index}")
+                raise damaged(f"the log of group {self._group} lacks entry {index}")
             kind, term, data = value[0], int.from_bytes(value[1:8]), value[8:]
             if (self._group, index) == (META_GROUP, 1):
                 data = encode_command(self._initial_command())
