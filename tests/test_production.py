@@ -33,8 +33,9 @@ SETTINGS: Final = dict(
 
 def test_the_document_has_the_format_and_the_protocol_of_this_version() -> None:
     text = (ROOT / "docs/operate/upgrades.md").read_text()
-    versions = f"{SPOKEN.oldest} to {SPOKEN.newest}"
-    assert f"| {VERSION} | {versions} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
+    assert (
+        f"| {VERSION} | {SPOKEN.newest} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
+    )
 
 
 def test_the_systemd_unit_uses_only_valid_settings() -> None:

@@ -392,6 +392,8 @@ class Hello(msgspec.Struct, array_like=True, frozen=True):
     """The member that the sender expects at this address; empty in a response."""
     bolt_address: Address | None = None
     """The sender's current address for Bolt drivers."""
+    release: str = ""
+    """The sender's release; empty up to 0.9.0."""
 
 
 class Peer(NamedTuple):

@@ -49,10 +49,7 @@ class ConfirmedLeaders:
         """The replicas that lead a partition, in the order of the table."""
         self._router = router
         self._tables = tables
-        groups = router.partitions.groups
-        # Servers before cluster version 9 take the table of their only database from heartbeats
-        # too. While no other database exists, both must have the same rows and version.
-        self._groups = groups if router.partitions.first else range(META_GROUP, groups.stop)
+        self._groups = router.partitions.groups
         self._looked: int | None = None
         """The version of the server's whole table at the last :meth:`look`."""
         self._known: dict[NodeId, tuple[int, list[Here]]] = {}
@@ -125,7 +122,7 @@ class ConfirmedLeaders:
             place = 0
             for here in table:
                 terms.setdefault(here.group, {})[here.replica] = here.term
-                if here.leads is None or here.group == META_GROUP:
+                if here.leads is None or here.group == META_GROUP:  # 0.9.0 lists that too
                     continue
                 known = leaders.get(here.group)
                 if known is None or known[0].term < here.term:

@@ -122,7 +122,7 @@ class Diagnostics:
             disks=node.storage.states(),
             differing=differing,
             reports=reports,
-            protocols=node.member_directory.announced,
+            unsupported=node.member_directory.unsupported,
             caches_without_disk=without_disk,
             damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
@@ -204,7 +204,6 @@ class Diagnostics:
         return report, (report.wall_ms - answered, report.wall_ms - asked)
 
     async def _caches_without_disk(self, peers: list[NodeId], deadline: float) -> list[NodeId]:
-        """A peer whose release lacks the request has no cache files, and so lacks memory."""
         node = self._node
         calls = [node.rpc.call(peer, _LACKS_DISK, None, deadline) for peer in peers]
         answers = await asyncio.gather(*(_in_time(call, deadline) for call in calls))

@@ -10,9 +10,6 @@
 
 A request has one chunk in flight, so a large body cannot fill the queue that Raft shares. Nothing
 is retried, so a request runs at most once. Only the gateways interpret the bytes.
-
-No cluster version is needed: a server of an earlier release fails ``forward.holds``, and so is
-never sent a request.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Readiness of the members, for the routing tables of Bolt drivers.
 
-A server with a Bolt port tells its peers whether it is ready. A connected peer that has told
-nothing is from an earlier release, and counts as ready.
+A server with a Bolt port tells its peers whether it is ready. A connected peer counts as ready
+until it has said otherwise.
 """
 
 from collections.abc import Callable

@@ -8,7 +8,7 @@ A server that lacks only signing keys still serves passwords and API keys. It pa
 an outage of the identity provider would stall every rolling restart and rollback.
 
 Servers exchange their states only while one of them refuses. A peer that has sent none is no
-substitute: it may run an earlier release, and share the cause.
+substitute: it may share the cause.
 """
 
 from collections.abc import Callable, Sequence

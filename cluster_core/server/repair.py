@@ -35,7 +35,6 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName, par
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import (
     InternalError,
-    InvalidRequest,
     KotobaError,
     Refused,
 )
@@ -102,7 +101,6 @@ class StoreRepair:
         if volume is None or identity.known is None:
             return
         volume.save_identity(identity.records(self._name))
-        # Not by their ``damage``: a leader of an older release drops that field.
         earlier = [
             one
             for one in identity.known.members.members
@@ -152,8 +150,6 @@ class StoreRepair:
         for address in dict.fromkeys([*self._searchers, *_addresses(identity), *self._peers]):
             try:
                 await self._transport.call(address, REPLACE, request, timeout=_CALL_TIMEOUT_S)
-            except InvalidRequest, InternalError:  # the call is unknown there
-                obstacle = "the other servers run an older release, which cannot repair it"
             except Refused as error:
                 obstacle = error.detail
             except KotobaError:

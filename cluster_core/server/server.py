@@ -54,6 +54,7 @@ class Server(Subsystems):
             "replica comparison": self.comparison.run,
             "member discovery": self.member_directory.run,
             "cluster version": self.cluster_version.run,
+            "release check": self.release_check.run,
             "housekeeping": self.housekeeping.run,
         }
         self.default.start()
@@ -135,6 +136,7 @@ class Server(Subsystems):
         self.liveness.heard(peer)
         self.clocks.on_peer_up(peer)
         self.ready_servers.on_peer_up(peer)
+        self.release_check.on_peer_up()
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.peers_up.pop(peer, None)

@@ -20,6 +20,7 @@ from cluster_core.catalog.servers.initial_placement import partition_table
 from cluster_core.catalog.servers.member_directory import Endpoints, MemberDirectory
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
+from cluster_core.catalog.servers.release_check import ReleaseCheck
 from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
@@ -297,6 +298,7 @@ class Subsystems(ABC):
         self.cluster_version = ClusterVersion(
             meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format
         )
+        self.release_check = ReleaseCheck(self.rpc, self.member_directory, self.peers_up)
         self.placements = Placements(
             meta, self.router, self.initial_cluster, self.members, self._on_move
         )

@@ -535,8 +535,8 @@ class FakeDatabase:
 
     # -- Members -----------------------------------------------------------------------------------
 
-    def discovery(self) -> tuple[str, str | None]:
-        return "community", "0.0.0.0:7687"
+    def bolt_address(self) -> str | None:
+        return "0.0.0.0:7687"
 
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]

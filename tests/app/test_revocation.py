@@ -8,9 +8,10 @@ from dataclasses import replace
 import httpx
 import pytest
 
+from cluster_core.catalog.access import users
+from cluster_core.catalog.credentials import User
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.hlc import first_of_ms, format_timestamp
-from cluster_core.common.versioning import versions
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from tests.app.asgi import Socket
@@ -188,7 +189,8 @@ async def belongings(shop, auth) -> tuple[int, int, str]:
 @pytest.mark.parametrize("removal", ["DROP USER ada", "RENAME USER ada TO eve", None])
 async def test_a_user_inherits_nothing_of_a_namesake(removal, is_from_older_release, monkeypatch):
     create, *_, grant = ADA_AND_HER_GRANTS
-    monkeypatch.setattr(versions, "USER_UIDS", versions.USER_UIDS + 100 * is_from_older_release)
+    if is_from_older_release:  # such a user was stored without a uid
+        monkeypatch.setattr(users, "User", lambda *fields: User(*fields[:-1]))
     limits = replace(CONFIG.limits, key_idempotency_max=3)
     async with open_shop(replace(CONFIG, limits=limits)) as shop:
         monkeypatch.undo()

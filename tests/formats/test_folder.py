@@ -30,6 +30,18 @@ async def test_the_whole_stored_folder_is_readable(tmp_path: Path, name: str) ->
     )
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("number", "warnings"), [(6, 1), (8, 1), (9, 0), (FORMAT_VERSION, 0)])
+async def test_a_folder_that_loses_its_level_says_so_once(tmp_path, caplog, number, warnings):
+    folder = unpack(f"format-{number}", tmp_path)
+    for _ in range(2):
+        async with opened(folder) as node:
+            await node.execute_cypher("CREATE DATABASE own IF NOT EXISTS")
+            result = await node.execute_cypher("CALL dbms.components() YIELD edition")
+            assert result.rows == [["enterprise"]]
+    assert caplog.text.count("NEO4J_DATABASE=neo4j for LightRAG") == warnings
+
+
 def test_a_fixture_of_the_current_format_has_data_in_each_table(tmp_path: Path) -> None:
     engine = RocksEngine(unpack(f"format-{FORMAT_VERSION}", tmp_path))
     tables = {key[2:3] for key, _ in engine.scan(DATA, b"", b"\xff" * 9)}

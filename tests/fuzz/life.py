@@ -18,7 +18,6 @@ from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.shard import ForeignKeys
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
-from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
 from cluster_core.coordinator.statements.execution.services.scatter import FragmentClient
@@ -376,7 +375,6 @@ async def _administer(node: SimNode) -> None:
     await node.ask(lambda cluster: cluster.declare_index("Thing", node.name))
     await node.ask(lambda cluster: cluster.indexes())
     await node.ask(lambda cluster: cluster.node.divergences.record(within(1)))
-    await node.ask(lambda cluster: cluster.node.compatibility.raise_to(levels.NEWEST, within(1)))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(CacheBudget, "expire_shortage", lambda _: None)
         for other in node.world.nodes:

@@ -1,4 +1,4 @@
-"""Tests clusters that mix this release with an earlier one, under load and faults."""
+"""Tests clusters that mix this release with the previous one, under load and faults."""
 
 import asyncio
 import random
@@ -14,14 +14,13 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster_core.common.release import VERSION
 from cluster_core.common.versioning.data_format import FORMAT_VERSION
-from cluster_core.common.versioning.versions import SST_SNAPSHOTS
-from cluster_core.topology.membership.handshake import SPOKEN
+from cluster_core.topology.membership.handshake import SPOKEN, SUPPORTED_UPGRADE
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.prerequisites import missing
 from tests.previous_release import (
-    CLUSTER_VERSIONS,
-    COMMITS,
+    PREVIOUS,
+    PREVIOUS_CLUSTER_VERSION,
     PREVIOUS_REPORTS,
     CommitMissing,
     extract,
@@ -46,24 +45,17 @@ OPTIONS = {
 UNRETRIED_ROUNDS = 10
 
 
-@pytest.fixture(
-    params=[
-        pytest.param(number, marks=() if number == PREVIOUS_REPORTS else pytest.mark.full)
-        for number in COMMITS
-    ]
-)
-def release(request):
-    """The number of each earlier release. The gate has only the last one."""
-    return request.param
+def source_of(commit, folder):
+    try:
+        return extract(commit, folder)
+    except CommitMissing:
+        missing("git-history", commit)
 
 
 @pytest.fixture
-def previous_release(release, tmp_path):
-    """The source of ``release``. It runs with the dependencies of this one."""
-    try:
-        return extract(COMMITS[release], tmp_path / "previous")
-    except CommitMissing:
-        missing("git-history", COMMITS[release])
+def previous_release(tmp_path):
+    """The source of the previous release. It runs with the dependencies of this one."""
+    return source_of(PREVIOUS, tmp_path / "previous")
 
 
 def cluster_versions(cluster):
@@ -78,7 +70,9 @@ def until_the_version_rises(cluster):
 def assert_clean_logs(cluster):
     for node in cluster.nodes.values():
         log = node.log.read_text()
-        assert not any(word in log for word in ("Traceback", "cannot be read", " differ")), log
+        assert not any(
+            word in log for word in ("Traceback", "is refused", "cannot be read", " differ")
+        ), log
 
 
 async def until(condition, what):
@@ -147,7 +141,7 @@ async def version_issues(http, url):
 
 
 @pytest.mark.timeout(900)
-async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous_release, tmp_path):
+async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release, tmp_path):
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
     previous, current = start_from(previous_release, cluster)
     recorder = Recorder(cluster.urls, reported_seed())
@@ -170,11 +164,9 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
         await serve_some_load()
 
     async def both_releases_report_the_mix():
-        expected = f"{VERSION} at node1; {release} at node2 and node3"
+        expected = f"{VERSION} at node1; {PREVIOUS_REPORTS} at node2 and node3"
         reports = [await version_issues(http, url) for url in cluster.urls]
-        return all(expected in "".join(summaries) for summaries in reports) and (
-            "is not supported" in "".join(reports[0])
-        ) == (release != PREVIOUS_REPORTS)
+        return all(expected in "".join(summaries) for summaries in reports)
 
     async def replicas_agree():
         first, *others = [await local_contents(http, url) for url in cluster.urls]
@@ -188,16 +180,13 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
                 load.create_task(edges.run(recorder))
                 await serve_some_load()
                 await switch("node1", current, cluster.stop)
-                assert await scraped_versions(http, cluster.urls) == {release, VERSION}
+                assert await scraped_versions(http, cluster.urls) == {PREVIOUS_REPORTS, VERSION}
                 await until(both_releases_report_the_mix, "the issue versions_differ")
-                warning = f"runs {release}, and a mix with that release is not supported"
-                is_logged = warning in cluster.nodes["node1"].log.read_text()
-                assert is_logged == (release != PREVIOUS_REPORTS)
                 await switch("node2", current, cluster.kill)
                 await switch("node1", previous, cluster.kill)
                 await switch("node3", current, cluster.stop)
                 held_back = await asyncio.to_thread(cluster_versions, cluster)
-                assert held_back == {CLUSTER_VERSIONS[release]}
+                assert held_back == {PREVIOUS_CLUSTER_VERSION}
                 await switch("node1", current, cluster.stop)
                 await asyncio.to_thread(until_the_version_rises, cluster)
                 await serve_some_load()
@@ -205,14 +194,12 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
             assert await scraped_versions(http, cluster.urls) == {VERSION}
             for url in cluster.urls:
                 assert await version_issues(http, url) == []
-                status = (await http.get(f"{url}/v1/status")).json()
-                assert status["upgrade"]["compatibility_level"] == "0.5"
                 await recorder.read_all(url)
             await until(replicas_agree, "equal replicas with every acknowledged edge")
             await asyncio.to_thread(cluster.stop, "node1")
             cluster.nodes["node1"].command = previous["node1"]
             cluster.start("node1")
-            if SPOKEN.newest == CLUSTER_VERSIONS[release]:  # the format is still the same
+            if SPOKEN.newest == PREVIOUS_CLUSTER_VERSION:  # the format is still the same
                 await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
                 await until(replicas_agree, "equal replicas after the rollback")
             else:
@@ -224,9 +211,49 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(release, previous
     assert_clean_logs(cluster)
 
 
+@pytest.mark.parametrize(
+    ("commit", "problem"),
+    [
+        pytest.param("56c57f4", "node2 runs 0.8.0, a release before 0.9.0", id="0.8.0"),
+        pytest.param(
+            "451635f", "node2 runs a release before 0.9.0", id="0.7.0", marks=pytest.mark.full
+        ),
+    ],
+)
+@pytest.mark.timeout(900)
+def test_an_older_release_is_refused_and_upgrades_after_a_full_stop(commit, problem, tmp_path):
+    cluster = LocalCluster(3, folder=tmp_path, options={"partition_count": 2})
+    _, current = start_from(source_of(commit, tmp_path / "older"), cluster)
+    upgraded, older = cluster.nodes["node1"], cluster.nodes["node2"]
+
+    def is_refused():
+        issues = httpx.get(f"{cluster.urls[0]}/v1/issues", timeout=60, trust_env=False).text
+        return problem in issues and SUPPORTED_UPGRADE in older.log.read_text()
+
+    with cluster:
+        cluster.wait_settled(PATIENCE_S)
+        cluster.stop("node1")
+        upgraded.command = current["node1"]
+        cluster.start("node1")
+        refusal = f"{problem}, and is refused. {SUPPORTED_UPGRADE}"
+        eventually(lambda: refusal in upgraded.log.read_text(), PATIENCE_S, "the refusal")
+        eventually(is_refused, PATIENCE_S, "the refusal on both sides")
+        with Client(*cluster.urls[1:]) as client:
+            client.cypher("CREATE (:Written {beside: 'the refused server'})")
+        for name in cluster.nodes:
+            cluster.stop(name)
+        for name, node in cluster.nodes.items():
+            node.command = current[name]
+            cluster.start(name)
+        cluster.wait_ready(PATIENCE_S)
+        until_the_version_rises(cluster)
+        with Client(cluster.urls[0]) as client:
+            assert client.cypher("MATCH (n:Written) RETURN count(n)").rows == [[1]]
+
+
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_mixed_releases_are_strictly_serializable_under_faults(release, previous_release, tmp_path):
+def test_mixed_releases_are_strictly_serializable_under_faults(previous_release, tmp_path):
     """Each release is the majority in turn, and then the upgrade ends under load."""
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
     _, current = start_from(previous_release, cluster)
@@ -266,7 +293,7 @@ def test_mixed_releases_are_strictly_serializable_under_faults(release, previous
             for name in ("node1", "node2"):
                 upgrade(name)
                 survive_faults_of(name, "node3")
-            assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
+            assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
             upgrade("node3")
             until_the_version_rises(cluster)
             survive_faults_of("node1")
@@ -434,7 +461,7 @@ async def assert_no_dangling_relationship(urls):
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_contended_writes_go_on_through_a_rolling_upgrade(release, previous_release, tmp_path):
+def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
     """Writers of both releases commit throughout an upgrade that turns on read committed.
 
     A serializable transaction that is open during the last restart keeps its snapshot, and commits.
@@ -456,7 +483,7 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(release, previous_rele
         eventually(have_committed, PATIENCE_S, f"commits of every client at {sorted(servers)}")
 
     def upgrade(name):
-        assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
+        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
         cluster.stop(name)
         commit_at(addresses.keys() - {name})
         cluster.nodes[name].command = [*current[name], "--isolation=read-committed"]
@@ -505,8 +532,8 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(release, previous_rele
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_releases_exchange_replicas_while_either_end_is_killed(release, previous_release, tmp_path):
-    """Each release sends a snapshot to the other: pairs below ``SST_SNAPSHOTS``, else SST files."""
+def test_releases_exchange_replicas_while_either_end_is_killed(previous_release, tmp_path):
+    """Each release sends a snapshot to the other, as SST files."""
     slow = {"partition_count": 1, "snapshot_bytes_per_s": 1 << 20, "log_level": "debug"}
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS | slow)
     previous, current = start_from(previous_release, cluster)
@@ -539,7 +566,7 @@ def test_releases_exchange_replicas_while_either_end_is_killed(release, previous
             rows = await local_contents(http, cluster.urls[2])
         return {cid: row["properties"]["text"] for cid, row in rows.items()}
 
-    def transfer(sending, receiving, *, has_files=False):
+    def transfer(sending, receiving):
         cluster.wait_settled(PATIENCE_S)
         cluster.kill("node3")
         write_more_than_a_log_keeps()
@@ -547,8 +574,7 @@ def test_releases_exchange_replicas_while_either_end_is_killed(release, previous
         begun = {name: logged(name, "a snapshot at") for name in senders}
         restart("node3", receiving)
         sender = next_sender(begun)
-        if has_files:
-            eventually(lambda: any(tmp_path.glob("node*/*.table")), PATIENCE_S, "an SST file")
+        eventually(lambda: any(tmp_path.glob("node*/*.table")), PATIENCE_S, "an SST file")
         begun = {name: logged(name, "a snapshot at") for name in senders}
         restart(sender, sending)
         next_sender(begun)
@@ -560,18 +586,17 @@ def test_releases_exchange_replicas_while_either_end_is_killed(release, previous
         cluster.wait_settled(PATIENCE_S)
         assert asyncio.run(local_texts()) == written
 
-    exchanges_files = CLUSTER_VERSIONS[release] >= SST_SNAPSHOTS
     with cluster:
         cluster.wait_ready(PATIENCE_S)
-        transfer(previous, current, has_files=exchanges_files)
+        transfer(previous, current)
         for name, commands in (("node3", previous), ("node1", current), ("node2", current)):
             restart(name, commands)
         cluster.wait_ready(PATIENCE_S)
-        transfer(current, previous, has_files=exchanges_files)
-        assert cluster_versions(cluster) == {CLUSTER_VERSIONS[release]}
+        transfer(current, previous)
+        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
         restart("node3", current)
         cluster.wait_ready(PATIENCE_S)
         until_the_version_rises(cluster)
-        transfer(current, current, has_files=True)
+        transfer(current, current)
     assert not list(tmp_path.glob("node*/*.table"))
     assert_clean_logs(cluster)

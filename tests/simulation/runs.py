@@ -179,7 +179,7 @@ def run(
     """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
 
     Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
-    starts at the previous cluster version and upgrades, except with ``only``, ``turnover`` or
+    upgrades to a simulated next cluster version, except with ``only``, ``turnover`` or
     ``tenant``. With ``cypher_clients`` or ``isolation_clients``, every second seed drops claims at
     random, and every fourth has ``lock_waits=hold``.
 

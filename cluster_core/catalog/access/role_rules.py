@@ -1,7 +1,7 @@
 """Role rules: presents all privileges of a role as action rules, however they are stored.
 
-A privilege that release 0.7.0 knows keeps its stored form, a ``Grant`` or a ``Rule``, so that it
-works in a mixed cluster. ``PUBLIC`` may execute everything by default. Those two grants are not
+The older kinds of privilege keep their stored form, a ``Grant`` or a ``Rule``, which folders and
+backups hold. ``PUBLIC`` may execute everything by default. Those two grants are not
 stored; their revocation is, as a rule with the action ``REVOKED``.
 """
 

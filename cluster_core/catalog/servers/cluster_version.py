@@ -1,8 +1,9 @@
 """Cluster version: the feature gate for rolling upgrades.
 
 The cluster version is the newest protocol that every member is committed to. Code that writes a new
-stored format or a new kind of log entry checks ``ClusterVersion.current`` first. The number is part
-of the member list, so a server that knows a member also knows the version at which it was admitted.
+stored format or a new kind of log entry checks its gate (``common/versioning/versions.py``) first.
+The number is part of the member list, so a server that knows a member also knows the version at
+which it was admitted.
 
 The leader of the meta group raises it in three steps:
 
@@ -12,8 +13,7 @@ The leader of the meta group raises it in three steps:
 3. It commits the version, unless a server has joined since step 1.
 
 So no server receives data in a new format before its folder is closed to older releases, and a
-server whose folder an older release still opens can be rolled back and rejoin. Until step 1 is
-complete nothing is sent, so a server that predates this module never sees its request.
+server whose folder an older release still opens can be rolled back and rejoin.
 """
 
 import asyncio
@@ -116,8 +116,8 @@ class ClusterVersion:
         """Return the newest version that ``server`` is known to support right now."""
         if server == self._member_directory.own:
             return self._supported
-        announced = self._member_directory.announced.get(server)
-        return announced.newest if announced and server in self._connected else self.current
+        hello = self._member_directory.hellos.get(server)
+        return hello.protocols.newest if hello and server in self._connected else self.current
 
     async def _prepare(self, server: NodeId, version: int) -> None:
         if server == self._member_directory.own:

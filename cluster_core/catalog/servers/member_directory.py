@@ -27,13 +27,14 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import Hello, Peer, Protocols, Random, Transport
+from cluster_core.common.release import VERSION
 from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, Unavailable
 from cluster_core.topology.membership.bootstrap import InitialCluster
-from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE, judge, unsupported_release
+from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE, judge, unsupported
 from cluster_core.topology.membership.members import MemberList
 
 __all__ = ["EXCHANGE_MEMBERS", "Endpoints", "KnownMembers", "MemberDirectory"]
@@ -112,8 +113,10 @@ class MemberDirectory:
         self._store_id = store_id
         self._initial_cluster = initial_cluster
         self._protocols = protocols
-        self.announced: dict[NodeId, Protocols] = {}
-        """The protocols in each member's latest hello."""
+        self.hellos: dict[NodeId, Hello] = {}
+        """Each member's latest hello, with its release once that is known."""
+        self.unsupported: dict[NodeId, str] = {}
+        """The members that are refused until they are upgraded, each with the reason."""
         self._places = {**known.places, own: place}
         self._dial = [address for address in dial if address != place.for_peers]
         self._heard = heard
@@ -165,11 +168,14 @@ class MemberDirectory:
     def peers(self, leaving: Collection[ReplicaId]) -> dict[NodeId, Peer]:
         """Return the servers to keep a stream to: all other members, and removed ones whose meta
         replica is still among ``leaving``, because they have yet to learn of their removal.
+
+        An unsupported member is left out until its own hello shows that it was upgraded.
         """
         return {
             member.node_id: Peer(self.place_of(member.node_id).for_peers, member.store_id)
             for member in self.members.members
             if member.node_id != self.own
+            and member.node_id not in self.unsupported
             and (member.state != "removed" or member.number in leaving)
         }
 
@@ -194,6 +200,7 @@ class MemberDirectory:
             start=place.start,
             members=self.members.version,
             bolt_address=place.bolt_address,
+            release=VERSION,
         )
 
     def on_hello(self, theirs: Hello, certified: NodeName | None) -> int:
@@ -215,6 +222,8 @@ class MemberDirectory:
         if member is not None and not is_member:
             raise Refused(f"{theirs.node_id} was removed from this cluster")
         store_id = None if member is None else member.store_id
+        if (theirs.cluster_id, theirs.store_id) == (ours.cluster_id, store_id) and not is_copy:
+            self._require_supported(theirs)
         protocol = judge(theirs, ours, store_id, certified=certified)
         if is_copy:
             where = self.address_of(theirs.node_id)
@@ -223,15 +232,32 @@ class MemberDirectory:
                 "the two may run"
             )
         self._learn_places({theirs.node_id: place})
-        self._note_protocols(theirs.node_id, theirs.protocols)
         return protocol
 
-    def _note_protocols(self, peer: NodeId, protocols: Protocols) -> None:
-        known, self.announced[peer] = self.announced.get(peer), protocols
-        release = unsupported_release(protocols)
-        if release is not None and (known is None or known.newest != protocols.newest):
-            text = "%s runs %s, and a mix with that release is not supported. %s"
-            log.warning(text, peer, release, SUPPORTED_UPGRADE)
+    def learn_release(self, hello: Hello, release: str) -> None:
+        """Record the release behind a hello that states none. Disconnects an unsupported peer."""
+        if self.hellos[hello.node_id].start == hello.start:
+            self._note_hello(msgspec.structs.replace(hello, release=release))
+
+    def _require_supported(self, theirs: Hello) -> None:
+        known = self.hellos.get(theirs.node_id)
+        if known is not None and known.start == theirs.start:
+            theirs = msgspec.structs.replace(theirs, release=theirs.release or known.release)
+        self._note_hello(theirs)
+        if problem := self.unsupported.get(theirs.node_id):
+            raise Refused(f"{problem}. {SUPPORTED_UPGRADE}")
+
+    def _note_hello(self, theirs: Hello) -> None:
+        peer, problem = theirs.node_id, unsupported(theirs)
+        self.hellos[peer] = theirs
+        if problem == self.unsupported.get(peer):
+            return
+        if problem is None:
+            del self.unsupported[peer]
+        else:
+            self.unsupported[peer] = problem
+            log.warning("%s, and is refused. %s", problem, SUPPORTED_UPGRADE)
+        self._on_change()
 
     def _is_copy(self, node: NodeId, place: Endpoints) -> bool:
         """Return whether ``place`` belongs to a copy of the member's disk: the member is connected

@@ -4,12 +4,11 @@ The file ``FORMAT``, beside the store's own files, holds the format number and t
 program that wrote it. It is durable before the store is created. A folder of a later format is
 refused untouched. A folder of an earlier, readable format gets the current number before its store
 is opened, so that older programs, which would misread new data, refuse it. Format 1 has no such
-file; ``server/migration.py`` recognizes and converts it.
+file; ``migrations/`` recognizes and converts it.
 
 ``docs/internals/formats.md`` lists the changes that need no new format.
 """
 
-import contextlib
 import errno
 import os
 import re
@@ -43,17 +42,17 @@ FORMAT_VERSION: Final = 12
 - 4: temporal values, which it takes for maps.
 - 5: SST files in Raft logs, which it skips, and a third column family.
 - 6: the data that a restore stages in that family is stored by column.
-- 7: the features of cluster version 8 (``versions.py``).
+- 7: points, write sets, and the other kinds of indexes and constraints (cluster version 8).
 - 8: the data of format 7, in a cluster that uses the messages of cluster version 9.
-- 9: the features of cluster version 10.
+- 9: NaN, infinity and filtered vector indexes (cluster version 10).
 - 10: the read set in an intent may name the used parts of a node (cluster version 11).
 - 11: the read set in an intent may name locked keys (cluster version 12).
 - 12: the action rules of roles, aliases and clones (cluster version 13).
 """
 
-FORMAT_AT_START: Final = 6
-"""The format that a server writes when it starts. Later formats wait for the cluster version, so
-that the previous release can open the folder until every member has been upgraded."""
+FORMAT_AT_START: Final = 12
+"""The format of the previous release, which a server writes when it starts. A later one waits for
+the cluster version, so that a rollback is possible until every member has been upgraded."""
 
 OLDEST_READ: Final = 2
 """The earliest format that needs no migration."""
@@ -74,10 +73,6 @@ class _Format(msgspec.Struct):
 
 _FIRST: Final = _Format(1)
 """Assumed for a folder without the file."""
-
-_UNNUMBERED: Final = "0.1.0"
-"""What every release before 0.4.0 calls itself. It is replaced in ``FORMAT``, or a release that
-refuses the folder would advise starting its own version."""
 
 
 def check_folder(folder: str | os.PathLike[str]) -> None:
@@ -121,11 +116,8 @@ def begin_folder(folder: str | os.PathLike[str]) -> None:
     """Check an existing ``folder`` and mark it with the format that this program writes."""
     check_folder(folder)
     path = Path(folder)
-    if not has_data(path) or (found := _read(path / _FILE)).format < FORMAT_AT_START:
+    if not has_data(path) or _read(path / _FILE).format < FORMAT_AT_START:
         _write(path, FORMAT_AT_START)
-    elif found.program == _UNNUMBERED:
-        with contextlib.suppress(StorageFull):  # only a message depends on it
-            _write(path, found.format)
 
 
 def format_of(cluster_version: int) -> int:

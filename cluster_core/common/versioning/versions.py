@@ -1,14 +1,21 @@
-"""Feature gates: the cluster version from which each feature may be used.
+"""Cluster versions: the floor that every peer has reached, and the feature gates above it.
 
-A feature that an older server would misread compares ``Router.cluster_version()`` with its constant
-here, and falls back or refuses below it. ``catalog/servers/cluster_version.py`` raises the version.
+A feature that the previous release would misread needs a gate: a constant here that is named by its
+release, such as ``V1_2_MAPS``, and holds that release's cluster version. The feature compares it
+with ``Router.cluster_version()``, and falls back or refuses below it. One release later the floor
+reaches the gate, and a test fails until it is deleted with its fallback.
 """
 
 from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+PREVIOUS_RELEASE: Final = "0.9.0"
+"""The oldest release that may be a peer."""
+
 FLOOR: Final = 13
+"""The cluster version of the previous release. Its features are always in use, even while the
+member list of an older cluster still has a lower version."""
 
 DEFERRED_DELETIONS: Final = 13
 """The positions of a full backup that defers its deletions (``jobs/backup/positions.py``)."""

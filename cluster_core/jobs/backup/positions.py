@@ -5,7 +5,7 @@ responses, requests and entities for a full backup; changes, then requests by ti
 
 One deletion makes its whole segment take twice as long to decode. A full backup therefore defers
 its recent deletions to a second pass, which begins at the first of them. Two more forms of position
-carry that state, and servers below cluster version 13 would take both for the end::
+carry that state::
 
     F · id of the first deferred deletion · key      in the first pass
     G · key                                          in the second pass

@@ -67,7 +67,7 @@ class Method[RequestT, ResponseT]:
 
     - ``cancellable``: the handler is interrupted when its caller stops waiting.
     - ``probed``: a cancellable call that may take long fails within a second or two if its request
-      or response is lost. It needs cluster version 9.
+      or response is lost.
     - ``timeless``: the frames carry no clock.
     - ``read_only``: the handler changes nothing, so a lost response raises NoLeader ("not
       executed") instead of OutcomeUnknown, and :meth:`Router.at_leader` retries.

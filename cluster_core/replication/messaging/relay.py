@@ -164,7 +164,7 @@ class Relay:
         self._peers = peers
         self._transport.set_peers(peers)
         for peer in sorted(self._tunnels.keys() - peers.keys()):
-            self._close(peer, "it is no longer a member")
+            self._close(peer, "it is no longer a peer")
         self._offers = {peer: offer for peer, offer in self._offers.items() if peer in peers}
 
     def send(self, peer: NodeId, frame: bytes) -> None:

@@ -6,7 +6,6 @@ from typing import Literal, NamedTuple, TypedDict
 
 import msgspec
 
-from cluster_core.common.ports import Protocols
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import IndexAdvice
 from cluster_core.common.reports.status import (
@@ -230,8 +229,8 @@ class Facts:
     """For each server, the groups whose replica there failed the consistency check."""
     reports: Mapping[NodeId, Report] = field(default_factory=dict)
     """The reports of the servers that responded in time."""
-    protocols: Mapping[NodeId, Protocols] = field(default_factory=dict)
-    """Those of each peer's latest handshake."""
+    unsupported: Mapping[NodeId, str] = field(default_factory=dict)
+    """The members that the handshake refuses as too old, each with the reason."""
     caches_without_disk: Collection[NodeId] = ()
     """The servers whose column cache is too small for lack of disk space, not of memory."""
     clocks: Mapping[NodeId, tuple[int, int]] = field(default_factory=dict)

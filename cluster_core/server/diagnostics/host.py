@@ -7,7 +7,7 @@ from typing import Final
 from cluster_core.common.types import NodeName, name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration, listed
-from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE, unsupported_release
+from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE
 
 __all__ = [
     "certificates",
@@ -144,21 +144,24 @@ def versions_differ(facts: Facts) -> Iterator[Issue]:
     by_version: dict[str, list[NodeName]] = defaultdict(list)
     for node, report in sorted(facts.reports.items()):
         by_version[report.version].append(name_of(node))
-    too_old = [
-        f"{release} at {one.node_id}"
-        for one in facts.serving
-        if one.heard == "active" and one.member_id in facts.protocols
-        if (release := unsupported_release(facts.protocols[one.member_id]))
-    ]
-    if len(by_version) > 1 or too_old:
-        who = "; ".join(f"{version} at {listed(at)}" for version, at in by_version.items())
-        unsupported = f". A mix with {listed(too_old)} is not supported" if too_old else ""
-        rolling = "Upgrade all of them to the newest version, one at a time"
+    refused = [member for member in facts.serving if member.member_id in facts.unsupported]
+    if refused:
         yield Issue(
             code="versions_differ",
-            severity="warning" if too_old else "notice",
-            summary=f"the servers run different versions: {who}{unsupported}",
-            action=SUPPORTED_UPGRADE if too_old else rolling,
+            severity="critical",
+            summary="servers are refused: "
+            + "; ".join(facts.unsupported[member.member_id] for member in refused),
+            action=SUPPORTED_UPGRADE,
+            command="kotoba-cluster --version",
+            nodes=[member.node_id for member in refused],
+        )
+    elif len(by_version) > 1:
+        who = "; ".join(f"{version} at {listed(at)}" for version, at in by_version.items())
+        yield Issue(
+            code="versions_differ",
+            severity="notice",
+            summary=f"the servers run different versions: {who}",
+            action="Upgrade all of them to the newest version, one at a time",
             command="kotoba-cluster --version",
             nodes=sorted(name for at in by_version.values() for name in at),
         )

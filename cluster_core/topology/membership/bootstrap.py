@@ -44,7 +44,6 @@ from cluster_core.common.types import (
     Timestamp,
     VirtualNodes,
 )
-from cluster_core.common.versioning import versions
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import HistoryLost, KotobaError, NoNode, Unavailable, Unreachable
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN, too_old
@@ -502,8 +501,6 @@ class Bootstrap:
         own, ours = self._own.node_id, self._first_user()
         for report in self._sorted_reports():
             other, theirs = report.member.node_id, report.first_user
-            if self._first_user_name and report.protocols.newest < versions.ACCOUNTS:
-                return f"{own} was given a first user, and {other} is too old for users; upgrade it"
             is_comparable = ours and theirs and ours.password.salt == theirs.password.salt
             if report.first_user_name != self._first_user_name or (
                 is_comparable and ours != theirs

@@ -7,19 +7,24 @@ Before any frame is sent, each server states its cluster, name and store, and ch
 - If the transport knows the name in the peer's certificate, it must match. Without TLS, any holder
   of the cluster secret can claim any name.
 - Both streams use the newest protocol that both servers support, which allows rolling upgrades. If
-  there is none, the refusal says which server is too old.
+  there is none, the refusal says which server is too old, and how to upgrade.
+- The peer must run at least the previous release, and must have reached that release's cluster
+  version. Below it, the peer would pass this server's log entries on to a still older member.
 - A hello does not order streams: the called server numbers them itself. No hello can therefore lock
   out later ones, and a hello that leads to no stream changes nothing.
 
 A refusal says what is wrong, but reveals no id that the peer did not send.
 """
 
+import re
 from typing import Annotated, Final
 
 import msgspec
 
 from cluster_core.common.ports import Hello, Protocols
+from cluster_core.common.release import VERSION
 from cluster_core.common.types import NodeId, NodeName, name_of
+from cluster_core.common.versioning.versions import FLOOR, PREVIOUS_RELEASE
 from cluster_core.errors import Refused
 
 __all__ = [
@@ -30,39 +35,23 @@ __all__ = [
     "Welcome",
     "judge",
     "too_old",
-    "unsupported_release",
+    "unsupported",
 ]
 
 SESSION_BYTES: Final = 16
 
 
-SPOKEN: Final = Protocols(7, 13)
+SPOKEN: Final = Protocols(FLOOR, 13)
 """The supported peer protocol versions. The version rises when an older release would fail to
 understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
-
-- 4: unique keys, which version 3 would not enforce.
-- 5: read sets in intents, which version 4 would ignore, and temporal values, which it cannot read.
-- 6: SST files in log entries. Version 5 would skip them and miss restored data.
-- 7: columnar key batches in a restore, which version 6 cannot read.
-- 8 to 13: the features listed in ``common/versioning/versions.py``.
 """
 
 FIRST_CLUSTER_VERSION: Final = 7
 """The version of a cluster that has not recorded one (``catalog/servers/cluster_version.py``)."""
 
-_BEFORE_PREVIOUS: Final = {
-    7: "0.2.0",
-    8: "0.3.0",
-    9: "0.4.0",
-    10: "0.5.0",
-    11: "0.6.0",
-    12: "0.7.0",
-}
-"""The releases before the previous one, by their newest protocol. They are admitted, so that a
-cluster which has skipped a release keeps serving, but a mix with them is not supported.
-"""
 SUPPORTED_UPGRADE: Final = (
-    "Stop all servers and start this release on each; a rolling upgrade must not skip a release"
+    f"Stop all servers and start {VERSION} on each, or first complete a rolling upgrade to "
+    f"{PREVIOUS_RELEASE}"
 )
 
 
@@ -103,12 +92,24 @@ def too_old(one: NodeId, its: Protocols, other: NodeId, others: Protocols) -> st
         one, its, other, others = other, others, one, its
     if its.newest >= others.oldest:
         return None
-    return (
+    problem = (
         f"the program of {one} is too old for that of {other}: it speaks no protocol after "
-        f"{its.newest}, and {other} none before {others.oldest}; upgrade {one}"
+        f"{its.newest}, and {other} none before {others.oldest}"
     )
+    return f"{problem}. {SUPPORTED_UPGRADE}" if its.newest < FLOOR else f"{problem}; upgrade {one}"
 
 
-def unsupported_release(theirs: Protocols) -> str | None:
-    """Return the release of a peer, if it is older than a rolling upgrade supports."""
-    return _BEFORE_PREVIOUS.get(theirs.newest)
+def unsupported(theirs: Hello) -> str | None:
+    """Describe why a rolling upgrade cannot include a peer, or return None if it can."""
+    release = theirs.release
+    if theirs.protocols.newest < FLOOR:
+        return f"{theirs.node_id} runs a release before {PREVIOUS_RELEASE}"
+    if release and _numbers(release) < _numbers(PREVIOUS_RELEASE):
+        return f"{theirs.node_id} runs {release[:20]}, a release before {PREVIOUS_RELEASE}"
+    if theirs.protocols.oldest < FLOOR:
+        return f"{theirs.node_id} has not reached cluster version {FLOOR}"
+    return None
+
+
+def _numbers(release: str) -> list[int]:
+    return [int(number) for number in re.findall("[0-9]{1,9}", release)]

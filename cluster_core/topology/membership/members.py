@@ -25,6 +25,7 @@ from typing import Final, Literal
 import msgspec
 
 from cluster_core.common.types import NodeId, ReplicaId
+from cluster_core.common.versioning.versions import FLOOR
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
@@ -182,10 +183,10 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         Raises AlreadyExists if the name is taken, and Refused for a removed store or a release that
         is too old.
         """
-        if profile.supported_version < self.cluster_version:
+        if profile.supported_version < (version := max(self.cluster_version, FLOOR)):
             raise Refused(
                 f"{profile.node_id} supports cluster versions up to {profile.supported_version}, "
-                f"but this cluster has version {self.cluster_version}; upgrade {profile.node_id}"
+                f"but this cluster has version {version}; upgrade {profile.node_id}"
             )
         known = self.of_store(profile.store_id)
         if known is not None:

@@ -162,7 +162,6 @@ async def test_a_delegate_is_audited_and_cannot_reach_an_administrator(server, c
             "DROP USER ada",
             new_user("ada"),
             "GRANT IMPERSONATE ON DBMS TO admin",
-            "ALTER DBMS SET COMPATIBILITY LEVEL '0.5'",
             "CALL dbms.listConfig()",
         )
     assert "DROP USER ada" in repr([vars(record) for record in caplog.records])

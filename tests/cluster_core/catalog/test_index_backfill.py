@@ -166,7 +166,6 @@ async def test_a_drop_deletes_one_range_in_each_partition(
     await cluster.declare_index("Person", "age")
     await until_ready(cluster)
     clear, cleared = Draft.clear, []
-    monkeypatch.setattr(partition_indexes, "CLEAR_MAX", 1)
     monkeypatch.setattr(Draft, "clear", lambda *given: (cleared.append(given[1]), clear(*given)))
     await cluster.drop_index("Person", "age")
     await until_gone(cluster)
@@ -209,21 +208,6 @@ async def test_the_number_of_indexes_is_bounded() -> None:
         with pytest.raises(TooLarge, match="indexes_max"):
             await cluster.declare_index("C", "p")
         await cluster.declare_index("B", "p")
-
-
-async def test_an_unfinished_upgrade_keeps_the_old_limit_and_backfill(
-    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
-    monkeypatch.delattr(KeyAssigner, "_send")
-    await execute(cluster, [CreateNode(("A",), {"p0": at}) for at in range(20)])
-    for at in range(64):
-        await cluster.declare_index("B" if at else "A", f"p{at}", unique=not at)
-    with pytest.raises(TooLarge, match="cluster version 8"):
-        await cluster.declare_index("C", "p")
-    await until_ready(cluster)
-    found = await cluster.execute_cypher("MATCH (a:A {p0: 7}) SET a.seen = true RETURN a.p0")
-    assert found.rows == [[7]]
 
 
 async def test_a_long_build_reports_progress_and_delays_no_index_on_an_unused_label(
@@ -283,3 +267,15 @@ async def test_a_constraint_outlasts_the_timeout_of_its_statement(cluster: Kotob
     claims.release()
     await cluster.execute_cypher(statement)
     assert [index.state for index in await cluster.indexes()] == ["ready"]
+
+
+async def test_a_constraint_that_was_stored_without_bulk_claims_is_still_built(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster_core.catalog.schema.indexes.has_node_keys", lambda _: False)
+    monkeypatch.delattr(KeyAssigner, "_send")
+    await execute(cluster, [CreateNode(("A",), {"p0": at}) for at in range(20)])
+    await cluster.declare_index("A", "p0", unique=True)
+    await until_ready(cluster)
+    found = await cluster.execute_cypher("MATCH (a:A {p0: 7}) SET a.seen = true RETURN a.p0")
+    assert found.rows == [[7]]

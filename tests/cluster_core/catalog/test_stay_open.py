@@ -78,14 +78,6 @@ async def test_a_cluster_that_is_founded_with_a_user_ignores_the_setting():
         assert not cluster.is_closed_by_user()
 
 
-async def test_such_users_are_refused_while_an_older_server_is_a_member(monkeypatch):
-    async with single_node(staying()) as cluster:
-        monkeypatch.setattr(cluster.node.credentials, "_cluster_version", lambda: 11)
-        with pytest.raises(InvalidRequest, match="stays open"):
-            await create(cluster, "ada")
-        assert await state_of(cluster) == ("open", [])
-
-
 @pytest.mark.slow
 async def test_no_restart_changes_who_may_connect(tmp_path):
     async with started(staying(), tmp_path) as cluster:

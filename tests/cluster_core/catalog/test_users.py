@@ -133,13 +133,6 @@ async def test_invalid_commands_are_refused(monkeypatch):
         assert not await users.create_user("root", PASSWORD, soon(), if_not_exists=True)
 
 
-async def test_accounts_are_refused_while_an_older_server_is_a_member(monkeypatch):
-    async with single_node(OPEN) as cluster:
-        monkeypatch.setattr(cluster.node.credentials, "_cluster_version", lambda: 8)
-        with pytest.raises(InvalidRequest, match="needs cluster version 9"):
-            await create(cluster, "ada")
-
-
 async def test_a_password_change_ends_other_sessions_and_grants_privileges():
     async with single_node(FOUNDED) as cluster:
         ada = await create(cluster, "ada", "admin", must_change_password=True)

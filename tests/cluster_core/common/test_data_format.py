@@ -103,9 +103,8 @@ def test_a_server_reports_an_unsupported_format_in_one_line(tmp_path: Path) -> N
     assert contents(folder) == before
 
 
-@pytest.mark.parametrize("number", [FORMAT_AT_START, FORMAT_VERSION])
-def test_a_refused_rollback_names_a_numbered_release(tmp_path, monkeypatch, number):
-    folder = folder_of(tmp_path, b'{"format":%d,"program":"0.1.0"}' % number)
+def test_a_refused_rollback_names_this_release(tmp_path, monkeypatch):
+    folder, number = folder_of(tmp_path, b'{"format":6,"program":"0.1.0"}'), FORMAT_AT_START
     begin_folder(folder)
     monkeypatch.setattr(data_format, "FORMAT_VERSION", number - 1)
     with pytest.raises(StorageFailed, match=f"has format {number}, .* start {VERSION} or a later"):

@@ -36,25 +36,25 @@ def test_a_leader_never_quiesces_without_host_level_liveness() -> None:
 
 
 def test_a_group_quiesces_once_everything_is_acknowledged() -> None:
-    group = Group()
+    group = Group(learners=(4,))
     group.elect(1)
-    assert tick(group) == 2, "nobody has answered how far the log is committed"
-    assert [tick(group) for _ in range(30)] == [0] * 30
+    assert tick(group, (2, 3, 4)) == 3, "the learner may not know how far the log is committed"
+    assert [tick(group, (2, 3, 4)) for _ in range(30)] == [0] * 30
     assert group.raft(1).role is Role.LEADER
 
 
 def test_a_lost_heartbeat_is_resent() -> None:
-    group = Group()
+    group = Group(learners=(4,))
     raft = group.elect(1)
-    group.cut.add((1, 3))
-    assert [tick(group) for _ in range(5)] == [2] * 5
+    group.cut.add((1, 4))
+    assert [tick(group, (2, 3, 4)) for _ in range(5)] == [3] * 5
     group.heal()
-    assert tick(group) == 2
-    assert tick(group) == 0
+    assert tick(group, (2, 3, 4)) == 3
+    assert tick(group, (2, 3, 4)) == 0
     assert raft.is_quiescent
 
 
-def test_an_entry_wakes_the_group_until_all_know_it_is_committed() -> None:
+def test_an_entry_wakes_the_group_until_all_have_it() -> None:
     group = Group()
     raft = at_rest(group)
     group[2].slow = group[3].slow = True
@@ -67,13 +67,12 @@ def test_an_entry_wakes_the_group_until_all_know_it_is_committed() -> None:
     assert tick(group) == 2, "3 does not have it"
     group[3].slow = False
     group.stabilize()
-    assert tick(group) == 2, "it has not answered that it is committed"
     assert tick(group) == 0
 
 
 def tick_with_level(group: Group, following: tuple[int, ...] = OTHERS) -> bool:
-    """One tick of a leader whose coalesced heartbeats carry the level; True if it quiesces."""
-    group.raft(1).tick(following, set(OTHERS) - set(following), sends_level=True)
+    """One tick of the leader, with the others absent; True if it quiesces."""
+    group.raft(1).tick(following, set(OTHERS) - set(following))
     is_quiescent = group.raft(1).is_quiescent
     group.stabilize()
     return is_quiescent

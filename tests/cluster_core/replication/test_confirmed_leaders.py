@@ -108,16 +108,6 @@ def test_a_change_in_one_database_leaves_the_table_of_another_alone(host, tables
     assert other.table == []
 
 
-def test_rounds_and_heartbeats_have_one_table_while_there_is_one_database(
-    host, tables, leaders
-) -> None:
-    """A server before cluster version 9 does not tell them apart."""
-    for group, term in [(2, 1), (0, 1), (1, 1), (0, 2), (2, 2)]:
-        host.set_term(group, term)
-        assert tables.look() == leaders.look()
-        assert tables.table_unless(0) == leaders.table
-
-
 def test_only_changed_rows_of_a_peer_are_reported(tables) -> None:
     rows = [Here(group, 1, 1, None) for group in range(4)]
     tables.learn("peer", 5, rows)

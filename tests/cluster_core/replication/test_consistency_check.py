@@ -13,7 +13,6 @@ import pytest
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.scheduling.pacer import Pacer
-from cluster_core.common.versioning.versions import RANGE_CHECKS
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
 from cluster_core.raft.messages import Entry
@@ -55,9 +54,7 @@ class FakeMesh(PeerRpc):
 class Leader:
     """node1 leads, with the replica 1 of the voters 1 to 3; replica 4, at node4, learns."""
 
-    def __init__(
-        self, *, leads: bool = True, interval_ms: int = 300_000, version: int = RANGE_CHECKS
-    ) -> None:
+    def __init__(self, *, leads: bool = True, interval_ms: int = 300_000) -> None:
         self.engine = MemoryEngine()
         self.rpc = FakeMesh()
         self.replica = SimpleNamespace(
@@ -89,7 +86,6 @@ class Leader:
             lambda replica, target: None,
             lambda type_, node, group: None,
             lambda deadline: asyncio.sleep(0),
-            lambda: version,
         )
 
     async def report(self, replica: int, digest: bytes, *, index: int = 7) -> None:
@@ -214,9 +210,9 @@ def test_every_group_is_checked_when_a_pass_outlasts_the_interval() -> None:
     run(scenario())
 
 
-def leader_of_three_keys(version: int) -> tuple[Leader, list[bytes]]:
+def leader_of_three_keys() -> tuple[Leader, list[bytes]]:
     """Return a leader with an interval of 100 s, and the checkpoints that it will propose."""
-    leader, proposed = Leader(interval_ms=100_000, version=version), list[bytes]()
+    leader, proposed = Leader(interval_ms=100_000), list[bytes]()
     host, batch = cast("Any", leader.host), leader.engine.batch()
     for name in (b"a", b"b", b"c"):
         batch.put(DATA, keys.dedupe(GROUP, name), b"value")
@@ -230,7 +226,7 @@ def leader_of_three_keys(version: int) -> tuple[Leader, list[bytes]]:
 
 def test_a_range_is_checked_again_until_its_digests_agree(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        leader, proposed = leader_of_three_keys()
         comparing = asyncio.ensure_future(leader.comparison.run())
         await asyncio.sleep(101)
         await leader.report(2, OTHER, index=1)  # without the third voter, nobody is blamed
@@ -247,7 +243,7 @@ def test_a_range_is_checked_again_until_its_digests_agree(monkeypatch: pytest.Mo
 
 def test_a_new_leader_checks_its_predecessors_range_again() -> None:
     async def scenario() -> None:
-        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        leader, proposed = leader_of_three_keys()
         comparing = asyncio.ensure_future(leader.comparison.run())
         differing = encode_range(b"", 1)
         leader.host.on_checkpoint(leader.replica, checkpoint(1, differing))
@@ -264,7 +260,7 @@ def test_a_range_without_an_agreeing_quorum_does_not_hold_up_the_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def scenario() -> None:
-        leader, proposed = leader_of_three_keys(RANGE_CHECKS)
+        leader, proposed = leader_of_three_keys()
         comparing = asyncio.ensure_future(leader.comparison.run())
         await asyncio.sleep(101)
         await leader.report(2, OTHER, index=1)
@@ -277,21 +273,20 @@ def test_a_range_without_an_agreeing_quorum_does_not_hold_up_the_others(
     run(scenario())
 
 
-@pytest.mark.parametrize(("version", "checkpoints"), [(RANGE_CHECKS, 3), (RANGE_CHECKS - 1, 1)])
 def test_the_next_range_follows_the_last_report_and_no_scan_stays_open(
-    version: int, checkpoints: int, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def scenario() -> None:
-        leader, proposed = leader_of_three_keys(version)
+        leader, proposed = leader_of_three_keys()
         comparing = asyncio.ensure_future(leader.comparison.run())
         await asyncio.sleep(101)
-        for index in range(1, checkpoints + 1):
+        for index in (1, 2, 3):
             for follower in (2, 3, 4):
                 assert len(proposed) == index
                 await leader.report(follower, leader.comparison._digests[GROUP][1][1], index=index)
                 await asyncio.sleep(1)
-        assert len(proposed) == checkpoints
-        assert (WHOLE_GROUP in proposed) == (version < RANGE_CHECKS)
+        assert len(proposed) == 3
+        assert WHOLE_GROUP not in proposed
         assert not leader.engine._scans
         comparing.cancel()
 

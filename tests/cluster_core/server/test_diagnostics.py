@@ -10,7 +10,6 @@ import pytest
 import typer
 from msgspec.structs import replace as changed
 
-from cluster_core.common.ports import Protocols
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.reports.statement_statistics import IndexAdvice
 from cluster_core.common.reports.status import (
@@ -450,15 +449,8 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         ],
     ),
     (
-        replace(with_report("node3", version="0.1.0"), protocols={"node3": Protocols(7, 8)}),
-        [
-            (
-                "warning",
-                "versions_differ",
-                "the servers run different versions: 1.0.0 at node1 and node2; 0.1.0 at node3. "
-                "A mix with 0.3.0 at node3 is not supported",
-            )
-        ],
+        replace(with_report("node2", version="1.1.0"), unsupported={"node3": "node3 runs 0.8.0"}),
+        [("critical", "versions_differ", "servers are refused: node3 runs 0.8.0")],
     ),
     (
         with_report("node3", version="1.1.0"),

@@ -7,12 +7,11 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.turnover import Turnover
-from tests.simulation.harness.world import RESERVE_BYTES, SimNode, World
+from tests.simulation.harness.world import NEXT, RESERVE_BYTES, SimNode, World
 
 __all__ = ["FAR_MS", "Chaos"]
 
@@ -78,12 +77,13 @@ class Chaos:
             self._faults = [fault for fault in self._faults if fault.__name__[1:] in only]
 
     def hold_back_version(self) -> None:
-        """Make the cluster start at the previous version, because one server supports no later one.
+        """Give all servers but one a simulated next release, with one more cluster version.
 
         Call this before the servers start. :meth:`run` upgrades that server at a random time.
         """
         self._outdated = self._some_node()
-        self._outdated.protocols = Protocols(SPOKEN.oldest, SPOKEN.newest - 1)
+        for node in self.world.nodes:
+            node.protocols = SPOKEN if node is self._outdated else NEXT
 
     async def run(self, until: float) -> None:
         if self._outdated is not None:
@@ -133,7 +133,7 @@ class Chaos:
     async def _upgrade(self, node: SimNode, until: float) -> None:
         await asyncio.sleep(self.random.uniform(0, until - self.world.loop.time()))
         self.world.note(f"{node.name} is upgraded")
-        node.protocols = SPOKEN
+        node.protocols = NEXT
         if node.alive:
             await node.crash()
             if not node.alive:

@@ -25,21 +25,21 @@ from cluster_core.common.config import (
     StorageConfig,
 )
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.ports import OtherCluster
+from cluster_core.common.ports import OtherCluster, Protocols
 from cluster_core.errors import StorageFailed
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.database import Database
 from cluster_core.server.health import readiness_of
 from cluster_core.server.server import Server
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
-from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.cluster_core.jobs.archive.memory_target import MemoryTarget
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport
 from tests.simulation.harness.volume import SimVolume
 
-__all__ = ["RESERVE_BYTES", "SIM_CONFIG", "SimNode", "World", "play", "simulate"]
+__all__ = ["NEXT", "RESERVE_BYTES", "SIM_CONFIG", "SimNode", "World", "play", "simulate"]
 
 
 SIM_CONFIG: Final = ClusterConfig(
@@ -57,6 +57,10 @@ _START_TIMEOUT_S: Final = 60.0
 
 RESERVE_BYTES: Final = 20_000
 """The reserved space on each disk: enough for a few seconds of the cluster's internal writes."""
+
+
+NEXT: Final = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
+"""A simulated next release."""
 
 
 class SimNode:
@@ -81,7 +85,7 @@ class SimNode:
         self.incarnation = 0
         self.protocols = SPOKEN
         """The protocol versions at the next start. Tests set this to simulate another release."""
-        self.folder_version = FIRST_CLUSTER_VERSION
+        self.folder_version = SPOKEN.oldest
         """Models the FORMAT file: the cluster version that a release needs to open the disk."""
         self.may_complain = False
         """True if logged errors are expected, because the disk was broken on purpose."""
@@ -231,7 +235,7 @@ class SimNode:
         self.volume = SimVolume(self.disk)
 
     def _new_disk(self) -> MemoryDisk:
-        self.folder_version = FIRST_CLUSTER_VERSION
+        self.folder_version = SPOKEN.oldest
         self._store_id: str | None = None
         return MemoryDisk(sync_delay=self.normal_sync_delay, reserve_bytes=RESERVE_BYTES)
 

@@ -3,7 +3,6 @@
 from typing import Any
 
 import pytest
-from cluster_core.jobs.standby.old_standbys import OldStandbys
 from msgspec.structs import replace
 
 from cluster_core.jobs.disaster_recovery import planning
@@ -54,11 +53,6 @@ def keeps_a_partial_copy_after_promotion(patch: pytest.MonkeyPatch) -> None:
         return before if state.state == "emptying" else state, mode
 
     patch.setattr(databases, "_aligned", kept)
-
-
-def creates_beside_an_old_standby(patch: pytest.MonkeyPatch) -> None:
-    """A primary creates a database that its standby cannot follow."""
-    patch.setattr(OldStandbys, "_require_none", lambda *_: None)
 
 
 def recovers_only_the_default_database(patch: pytest.MonkeyPatch) -> None:
@@ -114,11 +108,6 @@ MUTANTS = [
         keeps_a_partial_copy_after_promotion,
         "a promotion drops a database that is still being copied",
         standby_databases.promote_during_a_copy,
-    ),
-    _of_standby(
-        creates_beside_an_old_standby,
-        "no database is created while an old standby follows",
-        standby_databases.follow_with_an_old_standby,
     ),
     Mutant(
         broken=recovers_only_the_default_database,

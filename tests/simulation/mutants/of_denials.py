@@ -1,6 +1,5 @@
 """Mutants that lose a denial, and so open data."""
 
-from functools import partial
 from typing import Any
 
 import pytest
@@ -8,8 +7,6 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.access import credential_table
 from cluster_core.catalog.credentials import Accounts
-from cluster_core.common.versioning import versions
-from cluster_core.jobs.archive import manifests
 from cluster_core.jobs.ingest import planning
 from cluster_core.jobs.standby import mirrors, primary
 from tests.simulation.harness.pair import in_pair
@@ -53,47 +50,14 @@ def prefers_a_user_without_its_denials(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(planning, "lost_memberships", lambda source, target, denials: iter(()))
 
 
-def stores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
-    """``DENY`` works at any cluster version."""
-    patch.setattr(versions, "require_version", lambda current, needed, feature: None)
-
-
-def restores_rules_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
-    """A backup with rules is restored at any cluster version."""
-    patch.setattr(planning.RestorePlanner, "_require_rules", lambda self, needed_version: None)
-
-
-def backs_up_rules_in_an_old_format(patch: pytest.MonkeyPatch) -> None:
-    """Rules in a manifest's history do not raise its format."""
-    of_accounts = property(lambda self: self.accounts.needed_version)
-    patch.setattr(manifests.Manifest, "needed_version", of_accounts)
-
-
-def seals_the_new_fields_of_roles(patch: pytest.MonkeyPatch) -> None:
-    """The hash of every manifest covers the rules, even if there are none."""
-    as_sealed = manifests._as_sealed
-    patch.setattr(
-        manifests,
-        "_as_sealed",
-        lambda accounts: (as_sealed(accounts)[0], accounts.roles, accounts.limited_keys),
-    )
-
-
 def sends_rules_to_an_older_standby(patch: pytest.MonkeyPatch) -> None:
-    """A primary with rules serves a standby of any cluster version."""
-    patch.setattr(primary, "_ignored_rules", lambda asked, accounts: "")
+    """A primary serves a standby of any cluster version."""
+    patch.setattr(primary, "_require_supported", lambda asked: None)
 
 
 def mirrors_a_clone_before_its_denials(patch: pytest.MonkeyPatch) -> None:
     """A standby copies every listed database at once."""
     patch.setattr(mirrors.Mirrors, "_protected", lambda self, listing, primary: listing)
-
-
-def takes_action_rules_for_read_rules(patch: pytest.MonkeyPatch) -> None:
-    """Every rule counts as known to cluster version 12."""
-    needed = Accounts.needed_version.fget
-    capped = property(lambda self: min(needed(self), versions.ROLE_RULES))
-    patch.setattr(Accounts, "needed_version", capped)
 
 
 def _mutant(broken: Break, rule: str, schedule: Any, message: str = "a denial is lost") -> Mutant:
@@ -134,34 +98,6 @@ MUTANTS = [
         "a restore is refused if a namesake user would escape a denial",
         denials.restore_over_namesakes,
         "not refused",
-    ),
-    _mutant(
-        stores_rules_beside_an_older_server,
-        "a rule is stored only once every server knows rules",
-        denials.restore_into_an_older_cluster,
-        "not refused",
-    ),
-    _mutant(
-        restores_rules_beside_an_older_server,
-        "a backup with rules is restored only once every server knows rules",
-        denials.restore_into_an_older_cluster,
-        "not refused",
-    ),
-    _mutant(
-        backs_up_rules_in_an_old_format,
-        "a release that would ignore a backup's rules cannot read it",
-        denials.back_up_for_an_older_release,
-    ),
-    _mutant(
-        takes_action_rules_for_read_rules,
-        "a release that would ignore a denial of writing cannot read its backup",
-        partial(denials.back_up_for_an_older_release, denied=denials.WRITING),
-    ),
-    _mutant(
-        seals_the_new_fields_of_roles,
-        "a backup without rules has the hashes of earlier releases",
-        denials.back_up_for_an_older_release,
-        "an old seal has changed",
     ),
     _mutant(
         sends_rules_to_an_older_standby,

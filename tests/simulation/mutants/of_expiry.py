@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.schema import expiry_policies
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
 from cluster_core.cypher.schema.expiry import DueElements
 from cluster_core.jobs.ingest import driver
@@ -62,11 +61,6 @@ def expires_past_a_lock(patch: pytest.MonkeyPatch) -> None:
 def expires_restored_data(patch: pytest.MonkeyPatch) -> None:
     """The policies of the empty database outlast a restore."""
     patch.setattr(driver, "set_policies_in", lambda draft, evaluation, models: None)
-
-
-def expires_beside_an_older_server(patch: pytest.MonkeyPatch) -> None:
-    """A policy is stored at any cluster version."""
-    patch.setattr(expiry_policies, "EXPIRY", 0)
 
 
 def expires_on_a_standby(patch: pytest.MonkeyPatch) -> None:
@@ -135,12 +129,6 @@ MUTANTS = [
         expires_restored_data,
         "a restored database has no policy",
         expiry.restore_what_has_expired,
-    ),
-    _mutant(
-        expires_beside_an_older_server,
-        "a policy is stored only once every server knows policies",
-        expiry.upgrade,
-        "would ignore",
     ),
     _mutant(
         expires_on_a_standby,

@@ -1,14 +1,13 @@
-"""Mutants of the cluster version (``catalog/servers/cluster_version.py``)."""
+"""Mutants of the cluster version and its floor."""
 
 import pytest
-from msgspec.structs import replace
 
+from cluster_core.catalog.servers import member_directory
 from cluster_core.catalog.servers.cluster_version import ClusterVersion
 from cluster_core.common.types import NodeId
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules.compatibility import keep_refusals_until_raised
-from tests.simulation.schedules.upgrades import roll_back_while_down
+from tests.simulation.schedules.upgrades import meet_an_unfinished_upgrade, roll_back_while_down
 
 __all__ = ["MUTANTS"]
 
@@ -31,22 +30,19 @@ def upgrades_before_format_migration(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClusterVersion, "_prepare", skip)
 
 
-def upgrades_without_recording_the_level(patch: pytest.MonkeyPatch) -> None:
-    """An upgraded cluster takes itself for a new one."""
-
-    def upgrade(self: MemberList, cluster_version: int) -> MemberList:
-        return replace(self, version=self.version + 1, cluster_version=cluster_version)
-
-    patch.setattr(MemberList, "upgrade", upgrade)
+def admits_a_peer_below_the_floor(patch: pytest.MonkeyPatch) -> None:
+    """Any peer with a common protocol is admitted."""
+    patch.setattr(member_directory, "unsupported", lambda theirs: None)
 
 
 MUTANTS = [
     Mutant(
-        broken=upgrades_without_recording_the_level,
+        broken=admits_a_peer_below_the_floor,
         area="Membership",
-        rule="an upgrade keeps the compatibility level",
-        scenario=Everywhere(keep_refusals_until_raised),
-        checker="cluster versions",
+        rule="every peer has reached the previous release's cluster version",
+        scenario=Everywhere(meet_an_unfinished_upgrade),
+        checker="schedule",
+        message="below the floor",
         within=1,
     ),
     Mutant(

@@ -5,41 +5,33 @@ on ``shop``. The invariant: every server that offers a copy of ``shop`` applies 
 """
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
-import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
 from cluster_core.common.security.principals import Principal
-from cluster_core.common.versioning.versions import ACTION_RULES, ROLE_RULES
+from cluster_core.common.versioning.versions import FLOOR
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.jobs.archive.manifests import decode_manifest, encode_manifest
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.standby.puller import WindowPuller
-from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import World
 from tests.simulation.schedules import users
 from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import settle
-from tests.simulation.schedules.upgrades import restart_with
 
 CONFIG: Final = replace(users.FOUNDED, partition_count=1)
 
 
 class Denied(NamedTuple):
-    """A privilege on ``shop``, and the cluster version and backup format that its denial needs."""
+    """A privilege on ``shop``, and a test of its denial."""
 
     privilege: str
-    version: int
-    backup_format: int
     applies: Callable[[Principal, str], bool]
 
     @property
@@ -60,10 +52,8 @@ def _limits_writes(user: Principal, database: str) -> bool:
     return not user.may("write", database)
 
 
-READING: Final = Denied(
-    "READ {salary} ON GRAPH shop NODES Employee", ROLE_RULES, 3, _hides_salaries
-)
-WRITING: Final = Denied("DELETE ON GRAPH shop NODES Employee", ACTION_RULES, 4, _limits_writes)
+READING: Final = Denied("READ {salary} ON GRAPH shop NODES Employee", _hides_salaries)
+WRITING: Final = Denied("DELETE ON GRAPH shop NODES Employee", _limits_writes)
 
 
 async def _run(site: Site, *statements: str) -> None:
@@ -119,10 +109,6 @@ async def _require_refused(request: Awaitable[Any], cause: str) -> None:
     except KotobaError as error:
         detail = error.detail
     assert cause in detail, f"not refused for `{cause}`: {detail}"
-
-
-def _use_previous_release(world: World, denied: Denied) -> None:
-    world.nodes[-1].protocols = Protocols(SPOKEN.oldest, denied.version - 1)
 
 
 async def _newest_manifest(site: Site) -> bytes:
@@ -208,40 +194,6 @@ async def restore_a_moment_before_the_denial(world: World, denied: Denied = READ
     assert "intern is added" in await _restore(site, denied, with_keys=True, as_of=moment)
 
 
-async def restore_into_an_older_cluster(world: World, denied: Denied = READING) -> None:
-    site = await _shop(world, denied.deny)
-    await site.back_up()
-    _use_previous_release(world, denied)
-    site = await site.lose_everything()
-    await _hire(site)
-    await _run(
-        site, "GRANT MATCH {*} ON GRAPH a TO intern", "REVOKE MATCH {*} ON GRAPH a FROM intern"
-    )
-    cause = f"needs cluster version {denied.version}"
-    await _require_refused(_run(site, denied.deny), cause)
-    verb = "GRANT" if denied is READING else "DENY"
-    await _require_refused(_run(site, f"{verb} IMPERSONATE (*) ON DBMS TO intern"), cause)
-    await _require_refused(site.restore("copy", source_database="shop"), cause)
-    for with_keys in (True, False):
-        await _require_refused(site.restore(with_keys=with_keys), cause)
-
-
-async def back_up_for_an_older_release(world: World, denied: Denied = READING) -> None:
-    """That release reads the formats 1 and 2, and only the first two fields of a role."""
-    site = await Site(world).start()
-    await _hire(site)
-    fields = json.loads(await _newest_manifest(site))
-    stored_users, roles, keys = fields["accounts"][:3]
-    known = [[user[:6] for user in stored_users], [role[:2] for role in roles], keys]
-    seal = sha256(msgspec.json.encode(known)).hexdigest()
-    assert (fields["format"], fields["accounts_sha256"]) == (1, seal), "an old seal has changed"
-    for statement in (denied.deny, denied.revoke):  # the history still has a revoked denial
-        await _run(site, statement)
-        assert json.loads(await _newest_manifest(site))["format"] == denied.backup_format, (
-            "a denial is lost in an older release"
-        )
-
-
 async def clone_while_the_standby_is_stalled(pair: Pair, denied: Denied = READING) -> None:
     """The standby could copy the clone, but gets no window of ``neo4j``, and so no new denial."""
     site = await _shop(pair.first, denied.deny)
@@ -262,24 +214,28 @@ async def clone_while_the_standby_is_stalled(pair: Pair, denied: Denied = READIN
 
 
 async def follow_upgrade_and_switch(pair: Pair, denied: Denied = READING) -> None:
-    """An older standby is refused while a denial exists, and takes over after its upgrade."""
+    """A standby below the floor, which may ignore denials, is refused until its upgrade."""
     primary, standby = pair.first, pair.second
     site = await _shop(primary, denied.deny)
-    _use_previous_release(standby, denied)
     await settle(standby)
 
     def follow() -> Awaitable[Any]:
         return standby.nodes[0].ask(lambda cluster: cluster.follow(pair.to_first.addresses[0]))
 
-    await _require_refused(follow(), "would ignore")
+    version = FLOOR - 1
+    for node in standby.nodes:
+        node.founded.following._link._cluster_version = lambda: version
+    await _require_refused(follow(), "has not reached cluster version")
+    version = FLOOR
     await _run(site, denied.revoke)
     await follow()
     await caught_up(primary, standby)
+    version = FLOOR - 1
     await asyncio.sleep(3)
     await _run(site, denied.deny)
     await site.execute("shop", "CREATE (:Employee {salary: 2})")
     await standby.until(
-        lambda: "would ignore" in standby_state_of(standby).problem, 30, "it is refused"
+        lambda: "has not reached" in standby_state_of(standby).problem, 30, "it is refused"
     )
     await insist(standby, KotobaCluster.switch)
     await asyncio.sleep(3)
@@ -290,9 +246,7 @@ async def follow_upgrade_and_switch(pair: Pair, denied: Denied = READING) -> Non
     )
     assert copied.rows == [[1]], "a denial is lost on the standby"
 
-    await restart_with(standby.nodes[-1], SPOKEN)
-    await caught_up(primary, standby)
-    await insist(standby, KotobaCluster.switch)
+    version = FLOOR
     await come_to(primary, "following")
     await caught_up(standby, primary)
     for world in (primary, standby):

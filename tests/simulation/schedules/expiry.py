@@ -7,12 +7,9 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
 from cluster_core.common.types import IsolationLevel
-from cluster_core.common.versioning.versions import EXPIRY
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
-from cluster_core.errors import InvalidRequest, KotobaError
-from cluster_core.topology.membership.handshake import SPOKEN
+from cluster_core.errors import KotobaError
 from tests.simulation.checks.invariants.only_due_expire import OnlyDueExpire
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.loop import ProcessDied
@@ -22,7 +19,6 @@ from tests.simulation.schedules import users
 from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.standby import caught_up, come_to, insist
 from tests.simulation.schedules.steps import hand_over, held, leading, set_links, settle
-from tests.simulation.schedules.upgrades import restart_with, versions
 
 CONFIG: Final = replace(
     users.FOUNDED, partition_count=2, limits=replace(users.FOUNDED.limits, expiry_interval_ms=300)
@@ -32,7 +28,6 @@ LEVELS: Final[tuple[IsolationLevel, ...]] = ("serializable", "read-committed")
 
 _PATTERNS: Final = {"Session": "(e:Session)", "VISIT": "()-[e:VISIT]->()"}
 _SET: Final = "CALL kotoba.expiry.set($of, duration({milliseconds: $ms}), {deleteExisting: true})"
-_PREVIOUS: Final = Protocols(SPOKEN.oldest, EXPIRY - 1)
 
 
 class Sessions:
@@ -219,43 +214,29 @@ async def restore_what_has_expired(world: World) -> None:
         assert command == f"kotoba --database {database} cypher '{call}'"
 
 
-async def _upgrade(world: World) -> None:
-    await restart_with(world.nodes[-1], SPOKEN)
-    await world.until(lambda: versions(world) == {SPOKEN.newest}, 60, "the upgrade ends")
-    await world.until_ready()
-
-
-async def upgrade(world: World) -> None:
-    """No policy is stored beside an older server, and APOC's label alone deletes nothing."""
-    world.nodes[-1].protocols = _PREVIOUS
+async def label_without_a_policy(world: World) -> None:
+    """APOC's label alone deletes nothing."""
     sessions = Sessions(await Site(world).start())
     await sessions.index()
     await sessions.add(0, 1)
     await sessions.run("CREATE INDEX FOR (n:TTL) ON (n.ttl)")
     await sessions.run("MATCH (n) CALL apoc.ttl.expire(n, 1, 's')")
-    with suppress(InvalidRequest):
-        await sessions.run(_SET, of="Session", ms=0)
-    assert not await sessions.policies(), "an older server would ignore the policy"
-    await _upgrade(world)
     await sessions.require(0, 1)
     await sessions.expire_after(0)
     await sessions.require()
 
 
 async def follow_and_take_over(pair: Pair, database: str = "shop") -> None:
-    """A standby copies the policies once it is upgraded, and sweeps once it is the primary."""
+    """A standby copies the policies, and sweeps once it is the primary."""
     primary, standby = pair.first, pair.second
     source = await _sessions(primary, database=database)
     await source.add(0, 1, age_ms=0)
-    standby.nodes[-1].protocols = _PREVIOUS
     await settle(standby)
     await insist(standby, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
     await caught_up(primary, standby)
     copy = Sessions(Site(standby), database=database)
     copy.invariant.after_ms = source.invariant.after_ms
     await copy.require(0, 1)
-    assert not await copy.policies(), "an older server would ignore the policy"
-    await _upgrade(standby)
     await asyncio.sleep(5)
     last_runs = "CALL kotoba.expiry.list() YIELD lastRunAt, error"
     assert await copy.run(last_runs) == [[None, None]], "a standby sweeps, or lacks the policy"

@@ -9,12 +9,10 @@ from collections.abc import Collection
 from contextlib import suppress
 
 import pytest
-from msgspec.structs import replace
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import parse_timestamp, wall_of
 from cluster_core.common.reports.status import FollowStatus
-from cluster_core.common.versioning.versions import DATABASES
 from cluster_core.errors import (
     AlreadyExists,
     InvalidRequest,
@@ -362,39 +360,3 @@ async def promote_during_a_copy(pair: Pair) -> None:
     assert await names(first) == {"neo4j"}
     await insist(first, lambda cluster: cluster.follow(pair.to_second.addresses[0]))
     await require_alike(second, first)
-
-
-async def follow_with_an_old_standby(pair: Pair) -> None:
-    """An old standby and a second database exclude each other, until the standby is upgraded."""
-    first, second = pair.first, pair.second
-    current = second.nodes[0].protocols
-    for node in second.nodes:
-        node.protocols = replace(current, newest=DATABASES - 1)
-    second.start_all()
-    await settle(first, 1.0)
-    await settle(second)
-
-    async def follow(cluster: KotobaCluster) -> None:
-        await cluster.follow(pair.to_first.addresses[0])
-
-    await create(first, "shop")
-    await asyncio.sleep(0.5)
-    with pytest.raises(InvalidRequest, match="has several databases"):
-        await second.nodes[0].ask(follow)
-    await drop(first, "shop")
-    await insist(second, follow)
-    await all_caught_up(first, second)
-    creating = first.nodes[0].ask(lambda cluster: cluster.create_database("shop"))
-    (outcome,) = await asyncio.gather(creating, return_exceptions=True)
-    assert "a standby of an older release" in str(outcome), "a database is left out of the standby"
-    for node in second.nodes:
-        await node.stop()
-        node.protocols = current
-        node.start()
-        await second.until_ready()
-    await second.until(
-        lambda: second.nodes[0].cluster.node.router.cluster_version() >= DATABASES, 120, "upgraded"
-    )
-    await create(first, "shop")
-    await add(first, "shop", 1)
-    await require_alike(first, second)

@@ -3,14 +3,20 @@
 import asyncio
 from typing import Final
 
-from cluster_core.common.ports import Protocols
-from cluster_core.topology.membership.handshake import SPOKEN
-from tests.simulation.checks.watch import Watch
-from tests.simulation.harness.world import SimNode, World
-from tests.simulation.schedules.members import serves
-from tests.simulation.schedules.steps import at_home, at_rest, read, write
+import pytest
 
-NEXT: Final = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
+from cluster_core.common.ports import Protocols
+from cluster_core.topology.membership.bootstrap import Bootstrap
+from cluster_core.topology.membership.handshake import (
+    FIRST_CLUSTER_VERSION,
+    SPOKEN,
+    SUPPORTED_UPGRADE,
+)
+from tests.simulation.checks.watch import Watch
+from tests.simulation.harness.world import NEXT, SimNode, World
+from tests.simulation.schedules.members import serves
+from tests.simulation.schedules.steps import at_home, at_rest, create, read, write
+
 PATIENCE_S: Final = 20.0
 ROUNDS_S: Final = 4.0
 """Enough for several attempts to raise the version."""
@@ -102,4 +108,31 @@ async def join_after_the_upgrade(world: World) -> None:
 
     await restart_with(newcomer, NEXT)
     await world.until(lambda: serves(newcomer), PATIENCE_S, "the newcomer to serve")
+    await at_rest(world, watch)
+
+
+async def meet_an_unfinished_upgrade(world: World) -> None:
+    """A server of the previous release is refused while its cluster version is below the floor.
+
+    It would pass the new log entries on to a still older member. After its own upgrade it is
+    admitted, and the stored version rises.
+    """
+    watch = Watch(world)
+    *upgraded, last = world.nodes
+    last.protocols = Protocols(FIRST_CLUSTER_VERSION, SPOKEN.newest)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Bootstrap, "_version", lambda _: FIRST_CLUSTER_VERSION)
+        world.start_all()
+        await asyncio.sleep(2 * ROUNDS_S)
+    assert not last.founded.peers_up, "a peer below the floor is admitted"
+    assert versions(world) == {FIRST_CLUSTER_VERSION}
+    issues = (await upgraded[0].ask(lambda cluster: cluster.issues())).issues
+    (issue,) = (issue for issue in issues if issue.code == "versions_differ")
+    assert (issue.nodes, issue.action) == ([last.name], SUPPORTED_UPGRADE)
+    await upgraded[0].ask(lambda cluster: cluster.create_database("shop"))
+
+    await restart_with(last, SPOKEN)
+    await world.until(lambda: versions(world) == {SPOKEN.newest}, PATIENCE_S, "the version")
+    await world.until_ready()
+    await create(last)
     await at_rest(world, watch)

@@ -10,7 +10,7 @@ from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import register, unregister
 from cluster_core.cypher.procedures.search import SEARCH_PROCEDURES
-from cluster_core.errors import Forbidden, InvalidRequest
+from cluster_core.errors import Forbidden
 from tests.cluster_core.cypher.commands.test_administration import CONFIG, SECRET, user_with
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -67,13 +67,6 @@ async def test_listings_have_the_filter_properties_after_the_vector(server):
     await rows_of(server, "DROP INDEX near")
     await rows_of(server, statement)
     assert await rows_of(server, shown) == before
-
-
-@pytest.mark.parametrize("target", ["(n:A|B) ON n.v", "(n:A) ON n.v WITH [n.a]"])
-async def test_filters_and_several_labels_wait_for_the_cluster_version(server, monkeypatch, target):
-    monkeypatch.setattr(server.node.default.router, "cluster_version", lambda: 9)
-    with pytest.raises(InvalidRequest, match="needs cluster version 10"):
-        await rows_of(server, f"CREATE VECTOR INDEX FOR {target}")
 
 
 async def test_the_limit_counts_only_the_elements_that_match(node):

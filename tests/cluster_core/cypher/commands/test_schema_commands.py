@@ -210,16 +210,6 @@ async def test_the_index_api_means_the_range_index_of_either_entity_type(empty):
     assert await rows_of(empty, "SHOW INDEXES YIELD type") == [["TEXT"]]
 
 
-async def test_new_kinds_wait_for_the_cluster_version(empty, monkeypatch):
-    monkeypatch.setattr(empty.node.default.router, "cluster_version", lambda: 7)
-    for statement in (SCHEMA[1], *SCHEMA[4:8]):
-        with pytest.raises(InvalidRequest, match="needs cluster version 8"):
-            await rows_of(empty, statement)
-    await rows_of(empty, SCHEMA[0])
-    with pytest.raises(SchemaError, match="an index called `plain`"):
-        await rows_of(empty, SCHEMA[3])
-
-
 @pytest.mark.parametrize("call", ["db.resampleIndex('fresh')", "db.resampleOutdatedIndexes()"])
 async def test_resampling_renews_the_estimates(empty, call):
     async def estimate():

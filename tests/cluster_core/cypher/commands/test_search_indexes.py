@@ -48,15 +48,6 @@ async def node(server):
     return server
 
 
-async def test_a_new_analyzer_waits_for_the_cluster_version(server, monkeypatch):
-    create = "CREATE FULLTEXT INDEX gated FOR (n:A) ON EACH [n.a] OPTIONS {indexConfig: $config}"
-    monkeypatch.setattr(server.node.default.router, "cluster_version", lambda: 10)
-    with pytest.raises(InvalidRequest, match="`czech` needs cluster version 11"):
-        await server.execute_cypher(create, {"config": {"fulltext.analyzer": "czech"}})
-    await server.execute_cypher(create, {"config": {"fulltext.analyzer": "french"}})
-    await rows_of(server, "DROP INDEX gated")
-
-
 async def local_index(node, name):
     await rows_of(node, "CALL db.awaitIndex($name)", name=name)
     return node.node.default.searches.of(node.node.default.indexes.cache().searches[name])
@@ -136,13 +127,6 @@ async def test_a_duplicate_is_refused(server, command, fault):
 async def test_bad_input_is_explained(server, statement, message):
     with pytest.raises((CypherError, InvalidRequest), match=message):
         await rows_of(server, statement)
-
-
-async def test_search_indexes_wait_for_the_cluster_version(server, monkeypatch):
-    monkeypatch.setattr(server.node.default.router, "cluster_version", lambda: 7)
-    for command in SCHEMA:
-        with pytest.raises(InvalidRequest, match="full-text index needs cluster version 8"):
-            await rows_of(server, command)
 
 
 async def test_a_search_index_is_no_property_index(node):

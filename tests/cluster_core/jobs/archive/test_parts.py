@@ -7,9 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import Accounts, User
-from cluster_core.catalog.manifest_file import ArchivedIndex
+from cluster_core.catalog.manifest_file import MANIFEST_FORMAT, ArchivedIndex
 from cluster_core.common.security.passwords import PasswordHash
-from cluster_core.common.versioning import levels
 from cluster_core.errors import BackupDamaged, NotFound
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import chain_to, expired
@@ -34,23 +33,17 @@ HISTORY = [
 ]
 
 
-def test_only_a_backup_of_neo4j_alone_has_the_format_of_earlier_releases():
-    formats = [json.loads(encode_manifest(manifest))["format"] for manifest in HISTORY]
-    assert formats == [1, 2, 2, 2, 1]
-    assert json.loads(encode_manifest(backup(None, 10, "shop")))["format"] == 2
+def test_every_backup_has_one_format_and_the_level_that_the_previous_release_needs():
+    files = [json.loads(encode_manifest(manifest)) for manifest in HISTORY]
+    assert {(file["format"], file["level"]) for file in files} == {(MANIFEST_FORMAT, 5)}
 
 
-@pytest.mark.parametrize(
-    ("manifest", "implied"),
-    [(HISTORY[0], levels.SINGLE_DATABASE), (HISTORY[2], levels.ADMINISTRATION)],
-)
-def test_a_manifest_is_valid_without_its_level_as_earlier_releases_see_it(manifest, implied):
-    content = encode_manifest(replace(manifest, recorded_level=levels.NEWEST))
-    assert {part.level for part in decode_manifest(content).contents} == {levels.NEWEST}
-    fields = json.loads(content)
+@pytest.mark.parametrize("manifest", [HISTORY[0], HISTORY[2]])
+def test_a_manifest_without_a_level_is_that_of_a_cluster_with_a_lower_one(manifest):
+    fields = json.loads(content := encode_manifest(manifest))
     del fields["level"], fields["level_sha256"]
-    earlier = decode_manifest(json.dumps(fields).encode())
-    assert {part.level for part in (earlier, *earlier.contents)} == {implied}
+    assert not decode_manifest(content).had_level
+    assert all(part.had_level for part in decode_manifest(json.dumps(fields).encode()).contents)
 
 
 @pytest.mark.parametrize("database", ["neo4j", "shop"])
@@ -75,16 +68,14 @@ def test_the_hashes_that_earlier_releases_check_omit_the_uids_of_users(manifest)
 
     fields = json.loads(content)
     del fields["uids_sha256"], fields["accounts"][0][0][6:], fields["accounts"][3:]
-    is_plain = fields["format"] == 1
-    sealed = fields["accounts"] if is_plain else fields | {"sha256": ""}
-    seal = fields["accounts_sha256" if is_plain else "sha256"]
-    assert digest_of(msgspec.json.encode(sealed)).hex() == seal
+    core = {name: value for name, value in fields.items() if not name.startswith("level")}
+    assert digest_of(msgspec.json.encode(core | {"sha256": ""})).hex() == fields["sha256"]
     assert decode_manifest(json.dumps(fields).encode()).accounts.users == (replace(user, uid=""),)
 
 
 def test_no_bit_flip_silently_changes_a_manifest_with_parts():
     shop = replace(listed(None, 10), database="shop", indexes=(ArchivedIndex("A", "b"),))
-    manifest = combined(shop.span, [listed(None, 10), shop], level=levels.NEWEST)
+    manifest = combined(shop.span, [listed(None, 10), shop])
     content = encode_manifest(manifest)
     assert decode_manifest(content) == manifest
     for at in range(len(content)):

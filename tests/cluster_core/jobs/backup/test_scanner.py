@@ -67,9 +67,9 @@ def archived(history):
     return []
 
 
-def page_at(engine, position, rows_max, defers):
+def page_at(engine, position, rows_max):
     draft = SegmentBuilder(rows_max)
-    scan = scanner_of(engine, room=draft.room, defers_deletions=defers)
+    scan = scanner_of(engine, room=draft.room)
     for found in scan.everything(position):
         draft.add(found.rows)
         if draft.is_full:
@@ -77,8 +77,7 @@ def page_at(engine, position, rows_max, defers):
     return draft.page.rows, scan.next_pass
 
 
-@pytest.mark.parametrize("deferring", [(False,), (True,), (False, True)], ids=str)
-def test_pages_have_each_row_once_and_a_second_replica_agrees(deferring, monkeypatch):
+def test_pages_have_each_row_once_and_a_second_replica_agrees(monkeypatch):
     random = Random(reported_seed())
     for _ in range(25):
         histories = [history_of(random) for _ in range(20)]
@@ -86,15 +85,12 @@ def test_pages_have_each_row_once_and_a_second_replica_agrees(deferring, monkeyp
         position, rows_max, found = b"", random.choice((1, 3, 100)), []
         while position is not None:
             monkeypatch.setattr(scanner, "RUN_BYTES", random.choice((1, 500, 9_000)))
-            rows, following = page_at(engine, position, rows_max, random.choice(deferring))
+            rows, following = page_at(engine, position, rows_max)
             assert sum_of(rows_in(scanner_of(engine).rows(position, following))) == sum_of(rows)
             deletions = sum(row.version is None for row in rows)
             assert len(rows) <= rows_max + bool(deletions)
             assert len(position) <= POSITION_BYTES_MAX
-            if all(deferring):
-                assert 2 * deletions in (0, len(rows))
-            if not any(deferring):
-                assert position[:1] in keys.ENTITY, "an earlier release could not continue"
+            assert 2 * deletions in (0, len(rows))
             found, position = found + rows, following
         expected = [row for history in histories for row in archived(history)]
         assert by_entity(found) == by_entity(expected)

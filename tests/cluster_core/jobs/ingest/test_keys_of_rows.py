@@ -17,7 +17,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.types import GroupId
-from cluster_core.errors import BackupDamaged, Conflict, StorageFailed, TooLarge, Unavailable
+from cluster_core.errors import BackupDamaged, Conflict, StorageFailed, TooLarge
 from cluster_core.graph.indexes.derived import Pair
 from cluster_core.graph.model.blocks import (
     digest_of,
@@ -112,16 +112,16 @@ def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
         assert packed([row]) == alone
 
 
-async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS, version: int = 11) -> list[Pair]:
+async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS) -> list[Pair]:
     """The pairs that a server sends to the partitions for a page of a bulk load."""
-    ingest = Mock(partitions=SEVEN, cluster_version=lambda: version, put=AsyncMock())
+    ingest = Mock(partitions=SEVEN, put=AsyncMock())
     loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(limits=limits), MemoryBudget())
     await loader.load_firsts(page, 1, 255)
     return sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
 
 
 def test_segments_are_sent_together_but_a_damaged_one_fails_alone() -> None:
-    ingest = Mock(partitions=SEVEN, cluster_version=lambda: 11, put=AsyncMock())
+    ingest = Mock(partitions=SEVEN, put=AsyncMock())
     rows = [created(block, 5) for block in (USUAL[0][:-1], *USUAL)]
 
     async def restore(_: World) -> None:
@@ -172,11 +172,6 @@ async def test_a_column_page_is_refused_whenever_a_segment_of_its_rows_is() -> N
         assert found == await outcome(encode_page(segment)[1])
         kinds.add(found if isinstance(found, type) else list)
     assert kinds == {list, BackupDamaged, TooLarge}
-
-
-async def test_a_column_page_waits_for_its_cluster_version() -> None:
-    with pytest.raises(Unavailable, match="cluster version 11"):
-        await loaded_pairs(column_page(encode_label("A"), b"\xa0"), version=10)
 
 
 def test_a_damaged_or_misplaced_column_page_is_refused() -> None:

@@ -1,11 +1,7 @@
-"""Invariant: the cluster version never falls, and no member can run a release too old for it.
-
-Its rise leaves the compatibility level, and a recorded level never falls.
-"""
+"""Invariant: the cluster version never falls, and no member can run a release too old for it."""
 
 from cluster_core.common.types import META_GROUP
-from cluster_core.common.versioning.versions import COMPATIBILITY_LEVELS
-from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
+from cluster_core.common.versioning.versions import FLOOR
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.world import World
@@ -22,17 +18,13 @@ class ClusterVersions:
         for view in replicas:
             if view.group == META_GROUP:
                 self._check_order(view.founded.member_directory.members)
-        if self._newest is not None and self._newest.cluster_version > FIRST_CLUSTER_VERSION:
+        if self._newest is not None and self._newest.cluster_version > FLOOR:
             self._check_folders(self._newest)
 
     def _check_order(self, members: MemberList) -> None:
         if self._newest is None or members.version > self._newest.version:
             before = self._newest or members
             assert members.cluster_version >= before.cluster_version, "the cluster version fell"
-            assert members.recorded_level >= before.recorded_level, "the recorded level fell"
-            has_risen = before.cluster_version < members.cluster_version >= COMPATIBILITY_LEVELS
-            if has_risen and members.version == before.version + 1:
-                assert members.level == before.level, "an upgrade changed the compatibility level"
             self._newest = members
 
     def _check_folders(self, members: MemberList) -> None:

@@ -28,8 +28,6 @@ pytestmark = [
         denials.restore_over_namesakes,
         denials.restore_all_rules,
         denials.restore_a_moment_before_the_denial,
-        denials.restore_into_an_older_cluster,
-        denials.back_up_for_an_older_release,
     ],
 )
 def test_no_denial_is_lost(schedule, denied):

@@ -8,9 +8,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.cypher_names import expiry_command
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.ports import Protocols
 from cluster_core.common.types import META_GROUP
-from cluster_core.common.versioning.versions import CLONES
 from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.errors import (
     AlreadyExists,
@@ -21,7 +19,6 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.checks.clones import require_unpinned
 from tests.simulation.checks.database_contents import graph_of, require_archived
 from tests.simulation.harness.pair import in_pair
@@ -98,16 +95,6 @@ def test_a_refused_clone_leaves_no_database_and_no_pin():
         await require_unpinned(world)
 
     play(0, scenario, config=CONFIG, nodes=1)
-
-
-def test_a_mixed_cluster_refuses_a_clone():
-    async def scenario(world):
-        world.nodes[-1].protocols = Protocols(SPOKEN.oldest, CLONES - 1)
-        site = await Site(world).start()
-        with pytest.raises(InvalidRequest, match=f"a clone needs cluster version {CLONES}"):
-            await site.clone("neo4j", "copy")
-
-    play(0, scenario, config=CONFIG)
 
 
 @pytest.mark.parametrize("has_journal", [False, True])

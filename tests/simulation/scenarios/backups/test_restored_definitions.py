@@ -10,14 +10,13 @@ from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP
-from cluster_core.errors import BackupDamaged, InvalidRequest
+from cluster_core.errors import BackupDamaged
 from cluster_core.jobs.archive.manifests import decode_manifest
 from cluster_core.storage import keys
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.databases import ONE_PARTITION
 from tests.simulation.schedules.definitions import change_definitions_between_backups, moment
-from tests.simulation.schedules.restoring import backed_up
 from tests.simulation.schedules.steps import held, leading
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
@@ -191,31 +190,6 @@ def test_a_constraint_that_was_being_built_is_left_to_the_operator():
         assert await execute(site, SCHEMA) == [[], []]
         await run_commands(site, notes)
         assert await execute(site, SCHEMA) == expected
-
-    run(scenario)
-
-
-def test_a_restore_tells_of_a_lower_level_and_has_the_level_of_its_moment():
-    async def scenario(world):
-        def level():
-            return world.nodes[0].cluster.node.compatibility.level()
-
-        await backed_up(world)
-        site = Site(world)
-        with pytest.raises(InvalidRequest, match=r"must be one of 0\.3, 0\.4, 0\.5"):
-            await site.restore(compatibility_level="4")
-        site, notes = await restored(site, compatibility_level="0.4")
-        assert (level(), notes) == (4, [])
-        site, notes = await restored(site)
-        assert (level(), len(notes)) == (3, 1)
-        site.target.content.clear()
-        await site.back_up()
-        at = await moment(site)
-        await run_commands(site, notes)
-        assert level() == 5
-        await site.back_up()
-        await restored(site, as_of=at)
-        assert level() == 3
 
     run(scenario)
 

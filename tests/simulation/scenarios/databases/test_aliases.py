@@ -6,14 +6,10 @@ import pytest
 
 from cluster_core.catalog.aliases import UNKNOWN_NAME_WAIT_S
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
 from cluster_core.common.types import META_GROUP
-from cluster_core.common.versioning.versions import ALIASES
 from cluster_core.errors import (
     AlreadyExists,
     HistoryLost,
-    InvalidRequest,
-    KotobaError,
     ReadOnly,
     RetryError,
 )
@@ -32,7 +28,6 @@ pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 CREATE = "CREATE ALIAS `my app` FOR DATABASE blue PROPERTIES {tier: 1}"
 SWITCH = "ALTER ALIAS `my app` SET DATABASE TARGET green"
-PREVIOUS = Protocols(SPOKEN.oldest, ALIASES - 1)
 
 
 async def with_alias(world):
@@ -194,32 +189,13 @@ def test_a_copy_inherits_the_denials_on_a_home_that_is_an_alias():
 
 
 @pytest.mark.full
-def test_a_cluster_with_an_older_server_neither_creates_nor_restores_an_alias():
-    async def scenario(world):
-        site = await with_alias(world)
-        await site.back_up()
-        world.nodes[-1].protocols = PREVIOUS
-        site = await site.lose_everything()
-        for request in (site.execute("system", CREATE), site.restore()):
-            with pytest.raises(KotobaError, match=f"needs cluster version {ALIASES}"):
-                await request
-
-    play(0, scenario, config=ONE_PARTITION)
-
-
-@pytest.mark.full
-def test_only_a_standby_that_knows_aliases_follows_and_takes_over():
+def test_a_standby_follows_aliases_and_takes_them_over():
     async def scenario(pair):
         def follow(cluster):
             return cluster.follow(pair.to_first.addresses[0])
 
         first = await with_alias(pair.first)
-        pair.second.nodes[-1].protocols = PREVIOUS
         second = await Site(pair.second).start()
-        with pytest.raises(InvalidRequest, match="would ignore"):
-            await pair.second.nodes[0].ask(follow)
-        await restart_with(pair.second.nodes[-1], SPOKEN)
-        await asyncio.sleep(10)
         await second.execute("system", "CREATE ALIAS blue FOR DATABASE neo4j")
         await insist(pair.second, follow)
         await all_caught_up(pair.first, pair.second)

@@ -54,7 +54,7 @@ def test_invariants_hold_under_faults(seed: int) -> None:
 def test_cypher_stays_serializable_while_the_cluster_version_rises(seed: int) -> None:
     made = run(seed, seconds=8, clients=1, bank_clients=1, cypher_clients=4)
     assert any(line.endswith("is upgraded") for line in made.world.trace)
-    assert {node.folder_version for node in made.world.nodes} == {SPOKEN.newest}
+    assert {node.folder_version for node in made.world.nodes} == {SPOKEN.newest + 1}
 
 
 def test_the_same_seed_gives_the_same_run() -> None:

@@ -12,7 +12,6 @@ from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.replication.snapshots import SNAPSHOT, receiver, sender
 from cluster_core.server.lifecycle import Lifecycle
 from cluster_core.storage import MemoryEngine, memory
-from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.schedules.steps import set_links, settle
 from tests.simulation.schedules.transfers import (
     CONFIG,
@@ -124,14 +123,12 @@ async def catch_up(trial: Trial) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("obstacle", ["cluster version", "format", "worker"])
+@pytest.mark.parametrize("obstacle", ["format", "worker"])
 def test_pairs_are_sent_where_sst_files_cannot_be(monkeypatch, obstacle: str) -> None:
     async def fail(_spool) -> None:
         raise StorageFailed("the worker has failed")
 
-    if obstacle == "cluster version":
-        monkeypatch.setattr(sender, "SST_SNAPSHOTS", SPOKEN.newest + 1)
-    elif obstacle == "format":
+    if obstacle == "format":
         own = property(lambda self: str(id(self._engine)))
         monkeypatch.setattr(memory._MemoryExchange, "format", own)
     else:

@@ -6,8 +6,6 @@ from functools import partial
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
-from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode
 from tests.simulation.harness.pair import Pair, in_pair
@@ -60,19 +58,6 @@ def test_other_databases_keep_their_count() -> None:
             await standby.insist(new, KotobaCluster.switch)
             await standby.come_to(new, "open")
             assert await standby.insist(new, partial(write, key=key)) == outcomes
-
-    play(0, in_pair(scenario, THREE_PARTITIONS), nodes=1)
-
-
-@pytest.mark.parametrize("older", ["first", "second"])
-def test_both_clusters_need_the_cluster_version(older: str) -> None:
-    async def scenario(pair: Pair) -> None:
-        for node in getattr(pair, older).nodes:
-            node.protocols = Protocols(node.protocols.oldest, REPARTITIONING - 1)
-        await settle(pair.first, 1.0)
-        await settle(pair.second, 1.0)
-        with pytest.raises(InvalidRequest, match=r"upgrade both .* --partition-count 4"):
-            await pair.second.nodes[0].ask(lambda it: it.follow(pair.to_first.addresses[0]))
 
     play(0, in_pair(scenario, THREE_PARTITIONS), nodes=1)
 

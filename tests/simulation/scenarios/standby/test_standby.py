@@ -11,8 +11,6 @@ import pytest
 
 from cluster_core.catalog.access.users import Users
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.ports import Protocols
-from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -198,38 +196,6 @@ def test_users_roles_and_limited_keys_are_replicated_and_revoked() -> None:
 
 
 @pytest.mark.slow
-def test_a_standby_without_users_is_neither_left_open_nor_switched_to(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    def as_older_release(self: Any, what: Any, source: str) -> protocol.StandbyRequest:
-        return protocol.StandbyRequest(what, self._cluster_id, self._partitions.count, source)
-
-    monkeypatch.setattr(protocol.PrimaryLink, "_asked", as_older_release)
-
-    async def scenario(pair: Pair) -> None:
-        await settle(pair.first)
-        await settle(pair.second)
-        source, follower = pair.first.nodes[0], pair.second.nodes[0]
-        await users.create(source, "root")
-        with pytest.raises(InvalidRequest, match="admin key that does not expire"):
-            await follower.ask(lambda cluster: cluster.follow(pair.to_first.addresses[0]))
-        key = await source.ask(lambda c: c.create_key("ops", "admin", sha256(b"ops").digest()))
-        await _follow(pair)
-
-        await follower.ask(KotobaCluster.switch)
-        await asyncio.sleep(5)
-        assert standby_state_of(pair.second).state == "following"
-        assert "users" in standby_state_of(pair.second).refusal
-        await create(source)
-
-        await source.ask(lambda cluster: cluster.revoke_key(key.id))
-        await asyncio.sleep(5)
-        assert "does not expire" in (await follower.ask(KotobaCluster.following)).problem
-
-    play(0, in_pair(scenario), nodes=1, config=users.CHEAP_HASHES)
-
-
-@pytest.mark.slow
 def test_idempotency_keys_and_batch_results_are_replicated() -> None:
     admin, reader = (sha256(name).digest() for name in (b"admin", b"reader"))
 
@@ -263,10 +229,7 @@ def test_idempotency_keys_and_batch_results_are_replicated() -> None:
 def test_a_cluster_that_cannot_become_a_standby_is_told_why_and_stays_unchanged() -> None:
     async def scenario(world: World) -> None:
         pair = Pair(world)
-        other = world.beside("other", replace(SIM_CONFIG, partition_count=2))
-        for node in other.nodes:  # of a release that serves only its own partition count
-            node.protocols = Protocols(node.protocols.oldest, REPARTITIONING - 1)
-        for one in (other, pair.second, world):
+        for one in (pair.second, world):
             one.start_all()
         await settle(world, 0.5)
         source, follower, address = world.nodes[0], pair.second.nodes[0], pair.to_first.addresses[0]
@@ -274,10 +237,9 @@ def test_a_cluster_that_cannot_become_a_standby_is_told_why_and_stays_unchanged(
             await follower.ask(KotobaCluster.following)
         with pytest.raises(InvalidRequest, match="--primary-addresses"):
             await follower.ask(lambda cluster: cluster.follow("https://elsewhere"))
-        for there, why in ((other, "--partition-count 2"), (pair.second, "itself")):
-            pair.to_first.to = there
-            with pytest.raises(InvalidRequest, match=why):
-                await follower.ask(lambda cluster: cluster.follow(address))
+        pair.to_first.to = pair.second
+        with pytest.raises(InvalidRequest, match="itself"):
+            await follower.ask(lambda cluster: cluster.follow(address))
         pair.to_first.to = world
         await follower.ask(lambda cluster: cluster.follow(address))
         with pytest.raises(InvalidRequest, match="initial copy is not complete"):

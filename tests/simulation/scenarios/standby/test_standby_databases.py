@@ -21,7 +21,6 @@ SCHEDULES = [
     schedules.switch_while_a_database_is_behind,
     schedules.cancel_a_switch,
     schedules.promote_during_a_copy,
-    schedules.follow_with_an_old_standby,
 ]
 
 

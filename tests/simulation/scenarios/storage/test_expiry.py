@@ -27,7 +27,7 @@ def test_only_due_elements_are_deleted(schedule):
     "schedule",
     [
         expiry.restore_what_has_expired,
-        expiry.upgrade,
+        expiry.label_without_a_policy,
         expiry.renew_slowly,
         expiry.renew_in_seconds,
         expiry.set_the_clock_ahead,
