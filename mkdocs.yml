@@ -58,7 +58,6 @@ nav:
       - operate/kubernetes-data.md
       - operate/cluster.md
       - operate/upgrades.md
-      - operate/older-releases.md
       - operate/backup.md
       - operate/restore.md
       - operate/clones.md
