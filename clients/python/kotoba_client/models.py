@@ -949,8 +949,6 @@ class Upgrade(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The newest cluster version that this server supports."""
     waiting_for: list[str]
     """Members that hold the version back: not upgraded, or not connected."""
-    compatibility_level: str | None = None
-    """The release whose behaviour the cluster keeps, such as ``0.4``."""
 
 
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -5547,12 +5547,6 @@ export interface components {
              * @description For a database that the restore creates. Null means the backup's.
              */
             partition_count?: number | null;
-            /**
-             * Compatibility Level
-             * @description The compatibility level of a new cluster. Null means the backup's.
-             * @example 0.5
-             */
-            compatibility_level?: string | null;
         };
         /**
          * Root
@@ -6406,11 +6400,6 @@ export interface components {
              * @description Members that hold the version back: not upgraded, or not connected.
              */
             waiting_for: string[];
-            /**
-             * Compatibility Level
-             * @description The release whose behaviour the cluster keeps, such as `0.4`.
-             */
-            compatibility_level?: string | null;
         };
         /**
          * Version

@@ -141,7 +141,6 @@ class Administration(Base):
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
-        compatibility_level: str | None = None,
     ) -> Restore:
         """Restore a backup into an empty cluster.
 
@@ -155,7 +154,6 @@ class Administration(Base):
         newer = {
             "source_database": source_database,
             "partition_count": partition_count,
-            "compatibility_level": compatibility_level,
         }
         given = {name: value for name, value in newer.items() if value is not None}
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}
