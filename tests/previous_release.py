@@ -10,8 +10,6 @@ from typing import Final
 from tests.documents import ROOT
 
 __all__ = [
-    "CLUSTER_VERSIONS",
-    "COMMITS",
     "PREVIOUS",
     "PREVIOUS_CLUSTER_VERSION",
     "PREVIOUS_REPORTS",
@@ -24,8 +22,6 @@ __all__ = [
 PREVIOUS: Final = "9af240f"
 PREVIOUS_REPORTS: Final = "0.9.0"
 PREVIOUS_CLUSTER_VERSION: Final = 13
-COMMITS: Final = {PREVIOUS_REPORTS: PREVIOUS}
-CLUSTER_VERSIONS: Final = {PREVIOUS_REPORTS: PREVIOUS_CLUSTER_VERSION}
 
 
 class CommitMissing(RuntimeError):

@@ -16,7 +16,6 @@ from functools import cache, partial
 from itertools import groupby
 from typing import Any, Final
 
-from cluster_core.common.versioning.versions import SEARCH_INDEXES, TEXT_ANALYSIS
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.text import stemmers
 from cluster_core.search.text.entries import GAP
@@ -209,8 +208,6 @@ class Analyzer:
     secondary: Analyzer | None = None
     revision: int = 0
     """Raise it when the words of a text change, so that saved indexes are discarded."""
-    cluster_version: int = SEARCH_INDEXES
-    """The version from which all servers know it."""
 
     def words(self, text: str) -> list[str]:
         """Return the words of a text, with a gap in place of each stop word.
@@ -292,7 +289,7 @@ def _both_ways(primary: Analyzer, stem: Rewrite, spelling: Rewrite | None, **mor
 def _added_language(name: str, stem: Rewrite | None = None, **more: Any) -> Analyzer:
     description = f"{name.title()} word stems, including stop words."
     stem = stem or stemmers.snowball(name)
-    return Analyzer(description, stem=stem, cluster_version=TEXT_ANALYSIS, **more)
+    return Analyzer(description, stem=stem, **more)
 
 
 _FRENCH_ELISION: Final = r"(?<!\S)(?:[cdjlmnst]|(?:jus|lors|puis|quoi)?qu)'"
@@ -379,17 +376,13 @@ ANALYZERS: Final[dict[str, Analyzer]] = {
         prepare=partial(re.sub, "\u200c", " "),
         stem=stemmers.persian_spelling,
         spelling=stemmers.persian_spelling,
-        cluster_version=TEXT_ANALYSIS,
     ),
     "classic": Analyzer(
         "Like standard, but product numbers, acronyms and e-mail addresses are single words.",
         _classic,
         stop_words=_ENGLISH_STOP_WORDS,
-        cluster_version=TEXT_ANALYSIS,
     ),
-    "unicode_whitespace": Analyzer(
-        "The same as whitespace.", _whitespace, lowercases=False, cluster_version=TEXT_ANALYSIS
-    ),
+    "unicode_whitespace": Analyzer("The same as whitespace.", _whitespace, lowercases=False),
 }
 
 

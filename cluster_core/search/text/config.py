@@ -3,12 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.common.versioning.versions import require_version
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.text.analyzers import analyzer_named
 
-__all__ = ["ANALYZER", "require_analyzer", "text_config"]
+__all__ = ["ANALYZER", "text_config"]
 
 ANALYZER: Final = "fulltext.analyzer"
 _EVENTUALLY_CONSISTENT: Final = "fulltext.eventually_consistent"
@@ -31,10 +30,3 @@ def text_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
     if not isinstance(config[_EVENTUALLY_CONSISTENT], bool):
         raise InvalidRequest(f"`{_EVENTUALLY_CONSISTENT}` must be true or false.")
     return config
-
-
-def require_analyzer(config: Mapping[str, object], cluster_version: int) -> None:
-    """Raise InvalidRequest if some server of the cluster may not know an index's analyzer."""
-    if (name := config.get(ANALYZER)) is not None:
-        needed = analyzer_named(name).cluster_version
-        require_version(cluster_version, needed, f"the analyzer `{name}`")

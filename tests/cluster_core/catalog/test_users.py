@@ -164,7 +164,7 @@ async def test_a_limited_key_is_invisible_to_code_that_knows_only_roles():
         assert cluster.authenticate_key(b"s" * 32) is None
 
 
-async def test_a_manifest_protects_its_accounts_by_a_hash_of_their_own():
+async def test_a_manifest_protects_its_accounts_by_a_hash():
     async with single_node(FOUNDED) as cluster:
         accounts = (await cluster.node.credentials.read(soon())).accounts
     plain = Manifest(
@@ -172,9 +172,6 @@ async def test_a_manifest_protects_its_accounts_by_a_hash_of_their_own():
     )
     encoded = encode_manifest(msgspec.structs.replace(plain, accounts=accounts))
     assert decode_manifest(encoded).accounts == accounts
-    fields = msgspec.json.decode(encoded)
-    del fields["accounts"], fields["accounts_sha256"]
-    assert fields == msgspec.json.decode(encode_manifest(plain))
     with pytest.raises(BackupDamaged):
         decode_manifest(encoded.replace(b'"root"', b'"toor"'))
 

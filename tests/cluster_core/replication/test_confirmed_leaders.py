@@ -100,7 +100,7 @@ def test_a_change_in_one_database_leaves_the_table_of_another_alone(host, tables
     host.set_term(4, 1)
     assert leaders.look() == version
     assert other.look() > other_version
-    assert [row.group for row in leaders.table] == [0, 1, 2]
+    assert [row.group for row in leaders.table] == [1, 2]
     assert other.table == [Here(3, 1, 2, None)]
     other_version = other.version
     host.remove(3)

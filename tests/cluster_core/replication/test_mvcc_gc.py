@@ -298,7 +298,7 @@ def test_only_a_long_change_log_gets_a_range_tombstone(monkeypatch, changes, tom
 
 def test_collection_speeds_up_with_its_backlog() -> None:
     collector = mvcc_gc.MvccGarbageCollector(
-        Mock(), Mock(), Mock(), Mock(), ClusterConfig(), Mock(), Mock()
+        Mock(), Mock(), Mock(), Mock(), ClusterConfig(), Mock()
     )
     advance = collector._retention // mvcc_gc.ADVANCES
     speedups = [collector._speedup(1, 1 + behind * advance) for behind in (1, 2, 3, 100)]

@@ -126,7 +126,7 @@ async def meet_an_unfinished_upgrade(world: World) -> None:
         await asyncio.sleep(2 * ROUNDS_S)
     assert not last.founded.peers_up, "a peer below the floor is admitted"
     assert versions(world) == {FIRST_CLUSTER_VERSION}
-    issues = (await upgraded[0].ask(lambda cluster: cluster.issues())).issues
+    issues = await upgraded[0].ask(lambda cluster: cluster.issues())
     (issue,) = (issue for issue in issues if issue.code == "versions_differ")
     assert (issue.nodes, issue.action) == ([last.name], SUPPORTED_UPGRADE)
     await upgraded[0].ask(lambda cluster: cluster.create_database("shop"))

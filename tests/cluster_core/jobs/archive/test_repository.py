@@ -98,13 +98,13 @@ def test_no_bit_flip_silently_changes_a_manifest() -> None:
             decode_manifest(content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :])
 
 
-def test_a_relationship_index_keeps_the_manifest_readable_by_earlier_releases():
+def test_the_hash_of_a_manifest_covers_the_kind_of_an_index():
     index = ArchivedIndex("A", "b", for_relationships=True)
     manifest = replace(listed(10, 20), pages=(bytes(32),), indexes=(index,))
     content = encode_manifest(manifest)
     assert decode_manifest(content) == manifest
-    with_unknown_field = content.replace(b"for_relationships", b"unknown")
-    assert decode_manifest(with_unknown_field).indexes == (ArchivedIndex("A", "b"),)
+    with pytest.raises(BackupDamaged):
+        decode_manifest(content.replace(b"for_relationships", b"unknown"))
 
 
 TARGETS = Targets(["/var/backups/", "s3://bucket/graph"], MemoryTarget)
