@@ -125,6 +125,18 @@ async def test_formulas_stay_text_and_negative_numbers_stay_numbers(address, cap
     assert "3 fields got a leading apostrophe" in err
 
 
+@pytest.mark.parametrize(
+    ("columns", "expected"),
+    [
+        ("null AS a, '' AS b, 1.5 AS c, 'x;=1' AS d", '"a","b","c","d"\n,"",1.5,"x;=1"\n'),
+        ("null AS a", '"a"\n""\n'),
+    ],
+)
+async def test_text_is_quoted_and_null_is_not_unless_alone(address, capsys, columns, expected):
+    assert await kotoba(address, "cypher", f"RETURN {columns}", "--format=csv") == 0
+    assert capsys.readouterr().out == expected
+
+
 async def test_parquet_holds_types_that_change_after_the_first_batch(address, tmp_path, capsys):
     assert await kotoba(address, "cypher", VARYING, "-o", f"{tmp_path}/r.parquet") == 0
     rows = pq.read_table(tmp_path / "r.parquet").to_pylist()
