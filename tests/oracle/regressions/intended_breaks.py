@@ -27,6 +27,7 @@ BREAKS: Final[tuple[Break, ...]] = (
     Break("SHOW FUNCTIONS", "SHOW FUNCTIONS"),
     Break("SHOW PROCEDURES", "SHOW PROCEDURES"),
     Break("import cp1252.csv", "--encoding"),
+    Break("ALTER DBMS SET COMPATIBILITY LEVEL '0.5'", "ALTER DBMS SET COMPATIBILITY LEVEL"),
 )
 
 
