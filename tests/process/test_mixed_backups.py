@@ -11,7 +11,6 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.previous_release import start_from
 from tests.process.test_mixed_releases import PATIENCE_S, assert_clean_logs, until_the_version_rises
 from tests.process.test_mixed_releases import previous_release as previous_release  # noqa: PLC0414
-from tests.process.test_mixed_releases import release as release  # noqa: PLC0414
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]

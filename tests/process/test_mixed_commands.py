@@ -22,7 +22,6 @@ from tests.oracle.regressions.operations import differences
 from tests.previous_release import python_path, start_from
 from tests.process.test_mixed_releases import PATIENCE_S, assert_clean_logs
 from tests.process.test_mixed_releases import previous_release as previous_release  # noqa: PLC0414
-from tests.process.test_mixed_releases import release as release  # noqa: PLC0414
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
