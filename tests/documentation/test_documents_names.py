@@ -30,11 +30,11 @@ def prose_of(document: Path) -> str:
 
 
 def anchors_of(document: Path) -> set[str]:
-    """Return the anchors of the headings, and those that moved headings have left behind."""
+    """Return the anchors of the headings of a document."""
     prose = prose_of(document)
     headings = re.findall(r"(?m)^#+ (.+)", prose)
     slugs = {re.sub(r"[^\w -]", "", heading).replace(" ", "-").lower() for heading in headings}
-    return slugs | set(re.findall(r'<a id="([\w-]+)"></a>', prose))
+    return slugs
 
 
 def exists(reference: str, beside: Path) -> bool:
