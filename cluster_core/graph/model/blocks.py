@@ -63,7 +63,6 @@ __all__ = [
     "first_node_block",
     "link_of",
     "linked_digest",
-    "may_hold_gated_value",
     "next_block",
     "next_edge_block",
     "next_node_block",
@@ -379,11 +378,6 @@ _may_be_typed: Final = re.compile(
 def typed_values_max(encoded: bytes) -> int:
     """Return an upper bound on the values that are maps in ``encoded``."""
     return encoded.count(_ONE_KEY) if _ONE_KEY in encoded and _may_be_typed(encoded) else 0
-
-
-def may_hold_gated_value(block: bytes) -> bool:
-    """Return False if ``block`` has no point, NaN or infinity. Only decoding proves one."""
-    return b"\xa1\x65point" in block or b"\xa1\x65float" in block
 
 
 def _read_typed(properties: dict[str, Any]) -> None:
