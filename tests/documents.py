@@ -40,6 +40,7 @@ __all__ = [
     "lines_typed",
     "matches",
     "programs_of",
+    "prose_of",
     "run_program",
     "typed_in",
 ]
@@ -102,6 +103,16 @@ class Command:
 
     text: str
     shown: str
+
+
+def prose_of(document: Path) -> str:
+    """Return the text without code blocks, and without the names that it lists as removed."""
+    text = re.sub(r"(?ms)^```.*?^```", "", document.read_text())
+    return re.sub(
+        r"(?m)^\| Removed \| Use instead \|\n(\|.*\n)+",
+        lambda table: re.sub(r"(?m)^\|.*? \|", "|", table[0]),
+        text,
+    )
 
 
 def blocks_of(document: Path, language: str, *, under: str = "") -> list[str]:

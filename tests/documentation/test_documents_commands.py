@@ -17,7 +17,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.cli.reference import cli_markdown
 from kotoba_server.cli.server import server_app
 from tests.composed import FILES, Composed
-from tests.documents import DOCUMENTS, ROOT, blocks_of
+from tests.documents import DOCUMENTS, ROOT, blocks_of, prose_of
 
 APPS: Final = {"kotoba": client_app, "kotoba-cluster": server_app}
 _OURS: Final = re.compile(
@@ -66,7 +66,7 @@ def test_documented_commands_parse(
 
 def named_in_sentences(program: str) -> list[list[str]]:
     """Return the words after ``program`` in inline code, where arguments may be placeholders."""
-    texts = (re.sub(r"(?ms)^```.*?^```", "", document.read_text()) for document in DOCUMENTS)
+    texts = map(prose_of, DOCUMENTS)
     quoted = (words.split() for text in texts for words in re.findall(r"`([^`]+)`", text))
     return [rest for first, *rest in filter(None, quoted) if rest and Path(first).name == program]
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from tests.documents import DOCUMENTS, ROOT
+from tests.documents import DOCUMENTS, ROOT, prose_of
 
 NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|ya?ml|md))`")
 LINK: Final = re.compile(r'(?:\]\(|\bsrc(?:set)?=")(?!https?:)([^\s)"]+)')
@@ -23,10 +23,6 @@ def files() -> list[Path]:
         below[:] = [one for one in below if one not in SKIPPED and (one[0] != "." or one == ".ci")]
         found += (Path(folder, name) for name in names)
     return found
-
-
-def prose_of(document: Path) -> str:
-    return re.sub(r"(?ms)^```.*?^```", "", document.read_text())
 
 
 def anchors_of(document: Path) -> set[str]:
