@@ -29,8 +29,7 @@ def anchors_of(document: Path) -> set[str]:
     """Return the anchors of the headings of a document."""
     prose = prose_of(document)
     headings = re.findall(r"(?m)^#+ (.+)", prose)
-    slugs = {re.sub(r"[^\w -]", "", heading).replace(" ", "-").lower() for heading in headings}
-    return slugs
+    return {re.sub(r"[^\w -]", "", heading).replace(" ", "-").lower() for heading in headings}
 
 
 def exists(reference: str, beside: Path) -> bool:
