@@ -849,7 +849,7 @@ class StatementStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True)
     advice: list[IndexAdvice]
     """By descending ``saved_rows``."""
     unreachable: list[str]
-    """Servers whose figures are missing, because they are down or of an older release."""
+    """Servers whose figures are missing, because they did not respond."""
 
 
 class StatementSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -5984,7 +5984,7 @@ export interface components {
             advice: components["schemas"]["IndexAdvice"][];
             /**
              * Unreachable
-             * @description Servers whose figures are missing, because they are down or of an older release.
+             * @description Servers whose figures are missing, because they did not respond.
              */
             unreachable: string[];
         };

@@ -135,7 +135,7 @@ class RunningTransactions(msgspec.Struct, frozen=True):
     transactions: list[RunningTransaction]
     """Oldest first."""
     unreachable: list[str]
-    """Servers whose transactions are missing, because they are down or of an older release."""
+    """Servers whose transactions are missing, because they did not respond."""
 
 
 TerminationOutcome = Literal["terminated", "committing", "schema_command", "not_found", "unknown"]

@@ -62,4 +62,4 @@ class StatementStatistics(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[IndexAdvice]
     """By descending `saved_rows`."""
     unreachable: list[str]
-    """Servers whose figures are missing, because they are down or of an older release."""
+    """Servers whose figures are missing, because they did not respond."""

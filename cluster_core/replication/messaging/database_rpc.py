@@ -109,12 +109,6 @@ class DatabaseRpc(Rpc):
     def new_id(self) -> int:
         return self._endpoint.new_id()
 
-    def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]:
-        return self._endpoint.expect(peer, deadline=deadline)
-
-    def forget(self, request_id: int) -> None:
-        self._endpoint.forget(request_id)
-
     def reply(self, peer: NodeId, request_id: int, body: bytes, *, timeless: bool = False) -> None:
         self._endpoint.reply(peer, request_id, body, timeless=timeless)
 

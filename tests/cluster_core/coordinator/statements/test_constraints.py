@@ -4,7 +4,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import SchemaError
-from cluster_core.errors import AlreadyExists, ConstraintViolated, InvalidRequest
+from cluster_core.errors import AlreadyExists, ConstraintViolated
 from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
@@ -177,12 +177,6 @@ async def test_statements_move_the_keys_of_relationships(cluster, count):
     await run(cluster, delete, create, f"{delete} WITH count(*) AS deleted {create}")
     await refused(cluster, "CREATE ()-[:SAILS {no: 2}]->()", "already exists")
     assert await run(cluster, "MATCH ()-[v:SAILS]->() RETURN count(DISTINCT v.no)") == [[count]]
-
-
-async def test_the_constraints_need_cluster_version_8(cluster, monkeypatch):
-    monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
-    for statement in (NAMED, VOYAGE):
-        await refused(cluster, statement, "needs cluster version 8", InvalidRequest)
 
 
 async def test_a_violation_fails_only_its_own_batch(cluster):
