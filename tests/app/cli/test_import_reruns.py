@@ -290,14 +290,15 @@ def test_a_failed_edge_that_was_corrected_is_not_retried(s, others):
     ids=["no passes", "another format", "unordered key claims"],
 )
 def test_a_state_that_cannot_be_resumed_is_refused_with_a_way_on(s, monkeypatch, change):
-    assert interrupted(s, f"{FILES} --chunk 1 --connections 1", monkeypatch, after=1) == 1
+    files = FILES.replace("Person", "Member")  # The unique index of the update outlives the test.
+    assert interrupted(s, f"{files} --chunk 1 --connections 1", monkeypatch, after=1) == 1
     before = s.counts()
     with closing(sqlite3.connect(STATE, autocommit=True)) as state:
         state.execute(change)
-    assert (s.load(FILES), s.counts()) == (2, before)
+    assert (s.load(files), s.counts()) == (2, before)
     assert "delete this file and add --update" in s.said
     STATE.unlink()
-    assert (s.load(f"{FILES} --update --node-key Person=id"), s.counts()) == (0, (3, 2))
+    assert (s.load(f"{files} --update --node-key Member=id"), s.counts()) == (0, (3, 2))
 
 
 def test_other_rows_with_the_same_labels_are_added(s):
