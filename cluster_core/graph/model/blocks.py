@@ -329,9 +329,9 @@ def decode_block(block: bytes) -> dict[str, Any]:
 def decode_properties(encoded: bytes, wanted: Iterable[str] | None = None) -> dict[str, Value]:
     """The inverse of :func:`encode_properties`.
 
-    libipld is several times faster than cbor2, but it returns links as bytes, and refuses CBOR that
-    is not canonical. With ``wanted``, the other properties may be left out, which saves parsing
-    their temporal values.
+    libipld is several times faster than cbor2, but it has its own type for links, and refuses CBOR
+    that is not canonical. With ``wanted``, the other properties may be left out, which saves
+    parsing their temporal values.
     """
     properties: dict[str, Any]
     if encoded.find(_LINK_START) >= 0:  # faster than ``in``

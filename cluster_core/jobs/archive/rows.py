@@ -206,7 +206,7 @@ def _plain(block: bytes) -> Content | None:
             content = Content(VERTEX, tuple(found["labels"]), properties, None)
             written = first_node_block(content.labels, properties, nonce)
         else:
-            ends = Ends(found["label"], found["source"][-32:], found["target"][-32:])
+            ends = Ends(found["label"], found["source"].hash.digest, found["target"].hash.digest)
             content = Content(EDGE, (ends.label,), properties, ends)
             written = first_edge_block(*ends, properties, nonce)
     except Exception:  # as in content_of

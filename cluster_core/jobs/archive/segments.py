@@ -22,7 +22,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 from cbor2 import CBORDecodeError, CBORTag, dumps
-from libipld import decode_dag_cbor
+from libipld import CID, decode_dag_cbor
 from msgspec import Meta
 
 from cluster_core.common.types import Digest, Partition, Timestamp
@@ -281,10 +281,9 @@ def _link(digest: Digest) -> CBORTag:
 
 # Reading.
 
-_Cid = Annotated[bytes, Meta(min_length=36, max_length=36)]
 _Hash = Annotated[bytes, Meta(min_length=32, max_length=32)]
 _Time = Annotated[int, Meta(ge=1, lt=1 << 62)]
-_Listed = tuple[_Cid, _Cid | None, _Time, _Time, tuple[str, _Cid, _Cid] | None, _Hash | None]
+_Listed = tuple[CID, CID | None, _Time, _Time, tuple[str, CID, CID] | None, _Hash | None]
 
 _UNREADABLE: Final = (
     BadBlock,
@@ -428,7 +427,8 @@ def _living(
     return Row(entity, version, written, created, block, None, replaced)
 
 
-def _digest(cid: bytes) -> Digest:
+def _digest(link: CID) -> Digest:
+    cid = bytes(link)
     if not cid.startswith(PREFIX):
         raise ValueError("it has a link with an unsupported CID prefix")
     return cid[len(PREFIX) :]

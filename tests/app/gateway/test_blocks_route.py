@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.graph.model.blocks import encode_content
 from cluster_core.graph.model.car import archived_blocks
-from cluster_core.graph.model.cid import cid_bytes, cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.scan.plan import Blocks
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase
 
@@ -32,8 +32,9 @@ async def test_blocks_come_as_an_archive_that_other_tools_read(
     assert answer.headers["cache-control"] == "no-store"
     assert "kotoba-truncated" not in answer.headers
     header, blocks = libipld.decode_car(answer.content)
-    assert header == {"version": 1, "roots": [cid_bytes(digest) for digest in DIGESTS[::-1]]}
-    assert [blocks[cid_bytes(digest)]["n"] for digest in DIGESTS] == [1, 20, 300]
+    cids = list(map(libipld.CID, CIDS))
+    assert header == {"version": 1, "roots": cids[::-1]}
+    assert [blocks[cid]["n"] for cid in cids] == [1, 20, 300]
     assert list(archived_blocks(answer.content)) == list(PAIRS.items())[::-1]
 
 

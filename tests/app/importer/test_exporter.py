@@ -96,7 +96,7 @@ async def test_an_archive_holds_every_version_and_other_tools_read_it(graph: Fak
     done = await export(graph, car=car)
     header, blocks = libipld.decode_car(car.getvalue())
     assert header["version"] == 1
-    assert set(blocks) >= {cid_bytes(digest_of(b)) for b in (ALICE, ALICE_2, BOB, KNOWS)}
+    assert set(blocks) >= {_cid(b) for b in (ALICE, ALICE_2, BOB, KNOWS)}
     (root,) = header["roots"]
     manifest = blocks[root]
     assert manifest["counts"] == {"nodes": 2, "edges": 1, "blocks": len(blocks)}
@@ -105,9 +105,9 @@ async def test_an_archive_holds_every_version_and_other_tools_read_it(graph: Fak
     assert manifest["cluster"] == "c1"
     (index,) = manifest["nodes"]
     pages: Any = blocks[index]
-    assert pages == [cid_bytes(digest_of(ALICE_2)), cid_bytes(digest_of(BOB))]
+    assert pages == [_cid(ALICE_2), _cid(BOB)]
     # All of it is reached from the root.
-    seen: set[bytes] = set()
+    seen: set[libipld.CID] = set()
     todo = [root]
     while todo:
         cid = todo.pop()
@@ -117,13 +117,17 @@ async def test_an_archive_holds_every_version_and_other_tools_read_it(graph: Fak
     assert seen == set(blocks)
 
 
-def _links(content: Any) -> list[bytes]:
-    if isinstance(content, bytes):
+def _cid(block: bytes) -> libipld.CID:
+    return libipld.CID(cid_bytes(digest_of(block)))
+
+
+def _links(content: Any) -> list[libipld.CID]:
+    if isinstance(content, libipld.CID):
         return [content]
     inner = content.values() if isinstance(content, dict) else content
     return (
         [link for item in inner for link in _links(item)]
-        if not isinstance(content, str | int)
+        if not isinstance(content, str | int | bytes)
         else []
     )
 
@@ -235,7 +239,7 @@ def test_a_large_block_has_a_multi_byte_length_prefix() -> None:
     root = car.add_content({"a": 1})
     car.finish(root)
     header, blocks = libipld.decode_car(stream.getvalue().removeprefix(b"before"))
-    assert header["roots"] == [cid_bytes(root)]
-    assert blocks[cid_bytes(digest_of(block))]["properties"]["text"] == "x" * 100_000
+    assert header["roots"] == [libipld.CID(cid_bytes(root))]
+    assert blocks[_cid(block)]["properties"]["text"] == "x" * 100_000
     with pytest.raises(BadBlock):
         car.add(sha256(b"other").digest(), block)

@@ -31,3 +31,9 @@ def test_an_altered_block_after_a_valid_one_gets_its_own_verdict(block):
                 validated_ends(rows)
         else:
             assert validated_ends(rows)[1] == (ends.source + ends.target if ends else b"")
+
+
+@pytest.mark.parametrize("kind", ["node", "edge"])
+def test_a_simple_first_block_takes_the_fast_path(kind, monkeypatch):
+    monkeypatch.delattr("cluster_core.jobs.archive.rows.decode_block")
+    assert content_of(created(BLOCKS[kind], 1)).properties == PROPERTIES
