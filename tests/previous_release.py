@@ -1,10 +1,15 @@
-"""Runs the servers of an earlier commit, from git's history and with today's dependencies."""
+"""Runs the servers of an earlier commit, from git's history.
+
+They run with today's dependencies, except those of the group ``earlier`` in ``pyproject.toml``.
+"""
 
 import io
 import shlex
+import shutil
 import subprocess
 import sys
 import tarfile
+from pathlib import Path
 from typing import Final
 
 from tests.documents import ROOT
@@ -37,6 +42,8 @@ def extract(commit, folder, paths=("app", "cluster_core", "clients/python/kotoba
         raise CommitMissing(f"git cannot read the commit {commit}") from error
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extractall(folder)
+    if "cluster_core" in paths:
+        shutil.copytree(Path(sys.prefix, "earlier"), folder, dirs_exist_ok=True)
     return folder
 
 

@@ -54,7 +54,6 @@ def source_of(commit, folder):
 
 @pytest.fixture
 def previous_release(tmp_path):
-    """The source of the previous release. It runs with the dependencies of this one."""
     return source_of(PREVIOUS, tmp_path / "previous")
 
 
