@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.schema import index_backfill
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.ports import DATA
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
@@ -207,9 +208,21 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
 
 def drops_index_by_leader_versions(patch: pytest.MonkeyPatch) -> None:
     """Dropping an index deletes only the versions that the leader has not collected."""
-    clear = Draft.clear
-    patch.setattr(index_backfill, "RANGE_DROPS", 1_000)
-    patch.setattr(Draft, "clear", lambda self, begin, _: clear(self, begin, begin))
+    range_of, clear, stored = PartitionIndexes._range_of, Draft.clear, {}
+
+    def listing(self, definition):
+        span = range_of(self, definition)
+        stored[span] = [key for key, _ in self._engine.scan(DATA, *span)]
+        return span
+
+    def deleting(self, begin, end):
+        if (begin, end) not in stored:
+            clear(self, begin, end)
+        for key in stored.pop((begin, end), ()):
+            self.delete(key)
+
+    patch.setattr(PartitionIndexes, "_range_of", listing)
+    patch.setattr(Draft, "clear", deleting)
 
 
 def _only_lock(patch: pytest.MonkeyPatch, kind: type[KeepKey | KeepVertex]) -> None:

@@ -7,9 +7,8 @@ from typing import Final
 import pytest
 
 from cluster_core.common.ports import DATA
-from cluster_core.jobs.ingest import partitions
 from cluster_core.replication import gc_journal
-from cluster_core.replication.snapshots import sender
+from cluster_core.replication.evaluation import Draft
 from cluster_core.storage import keys
 from tests.cluster_core.replication.retained import kept_pairs
 from tests.simulation.checks.watch import Watch
@@ -102,9 +101,9 @@ async def garbage_by_snapshot(world: World) -> None:
 
 
 async def garbage_by_older_snapshot(world: World) -> None:
-    """An earlier release sends the data without its journal."""
+    """A snapshot that was staged before format 12 has no journal."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sender, "JOURNALED_SNAPSHOTS", 1_000)
+        patch.setattr(gc_journal, "freeze", lambda engine, group: [])
         await garbage_by_snapshot(world)
 
 
@@ -121,6 +120,6 @@ async def garbage_by_load(world: World) -> None:
 async def garbage_by_older_load(world: World) -> None:
     """An earlier release ingests the files, and the upgrade comes before the end of the load."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(partitions, "JOURNALED_LOADS", 1_000)
+        patch.setattr(Draft, "declare_no_garbage", lambda _: None)
         patch.setattr(gc_journal, "note_file", lambda *_, **__: None)
         await garbage_by_load(world)

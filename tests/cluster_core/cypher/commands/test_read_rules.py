@@ -87,6 +87,11 @@ async def test_revoke_removes_a_grant_a_denial_or_both(node):
             assert {command.split()[0] for command in await commands(node)} == left
 
 
+def has_stored_rules(node):
+    roles = principals(node).credentials.accounts.roles
+    return any(role.rules or role.impersonates or role.action_rules for role in roles)
+
+
 async def test_half_of_a_whole_grant_is_revoked_and_granted(node):
     before = await commands(node, "reader")
     await run(
@@ -96,7 +101,7 @@ async def test_half_of_a_whole_grant_is_revoked_and_granted(node):
     assert (policy.nodes.shows([]), policy.edges.shows(["A"])) == (True, False)
     await run(node, "GRANT MATCH {*} ON GRAPH * RELATIONSHIPS * TO reader")
     assert await commands(node, "reader") == before
-    assert not principals(node).credentials.accounts.needed_version
+    assert not has_stored_rules(node)
 
 
 async def test_a_denial_leaves_only_reads_in_its_database_and_warns(node):
@@ -207,7 +212,7 @@ async def test_impersonation_follows_a_renamed_user_and_no_namesake(node):
     assert principals(node).impersonated(ada, "bob") is None
     await run(node, f"CREATE OR REPLACE USER rob {PASSWORD}")
     assert principals(node).impersonated(ada, "rob") is None
-    assert not principals(node).credentials.accounts.needed_version
+    assert not has_stored_rules(node)
 
 
 async def test_impersonation_needs_a_current_grant_and_an_ordinary_target(node):

@@ -1,16 +1,13 @@
 """Tests of coalesced heartbeats and quiescence: idle servers send little but detect failures."""
 
 import asyncio
-import math
 from collections import Counter
 from collections.abc import Callable
 
 import pytest
 
-from cluster_core.cluster import KotobaCluster
-from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.common.types import NodeId
 from cluster_core.raft.messages import Commit, Message
-from cluster_core.replication import heartbeats as beats
 from cluster_core.replication.commit_notices import AWAITED_S
 from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.server.health import replication_lag_ms
@@ -123,13 +120,9 @@ def is_applied(world: World, group: int) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_levels", [True, False])
 def test_a_lone_write_takes_an_append_and_a_response_for_each_follower(
-    raft_messages: list[Message], monkeypatch: pytest.MonkeyPatch, has_levels: bool
+    raft_messages: list[Message],
 ) -> None:
-    if not has_levels:
-        monkeypatch.setattr(beats, "LEVELS_IN_BEATS", 1 << 30)
-
     async def scenario(world: World) -> None:
         group, vertex = next(iter((await at_home(world)).items()))
         await rest(world)
@@ -139,7 +132,7 @@ def test_a_lone_write_takes_an_append_and_a_response_for_each_follower(
         await update(leader, vertex, n=1)
         await world.until(lambda: is_applied(world, group), 0.12, "all apply it", 0.005)
         await until_asleep(world)
-        kinds = ["Append", "AppendReply", *([] if has_levels else ["Heartbeat", "HeartbeatReply"])]
+        kinds = ["Append", "AppendReply"]
         assert Counter(type(message).__name__ for message in raft_messages) == Counter(2 * kinds)
 
     play(1, scenario, config=IDLE)
@@ -280,34 +273,6 @@ def test_lost_heartbeats_are_tolerated() -> None:
         world.network.faults.frame_loss_rate = 0.0
         await rest(world)
         assert await read(world.nodes[0], *vertices.values()) == [0] * len(vertices)
-
-    play(1, scenario, config=IDLE)
-
-
-@pytest.mark.slow
-def test_without_coalesced_heartbeats_plain_ones_carry_the_closed_timestamp(monkeypatch) -> None:
-    """Simulates an older release without coalesced heartbeats, as during a rolling upgrade."""
-    monkeypatch.setattr("cluster_core.replication.heartbeats.LEVELS_IN_BEATS", math.inf)
-
-    async def scenario(world: World) -> None:
-        await settle(world, AT_HOME_S)
-        old = world.nodes[2]
-
-        async def forget(cluster: KotobaCluster) -> None:
-            node = cluster.node
-            node.host.on_tick = lambda: None
-            node.host.wake_all()
-            del node.rpc._prompt["beat"]
-
-        leaders = {group: leading(world, group) for group in world.groups}
-        await old.ask(forget)
-        await asyncio.sleep(5)
-        now = world.nodes[0].cluster.now()
-        for group, (leader, replica) in leaders.items():
-            if leader is old or group == META_GROUP:
-                continue
-            assert leading(world, group) == (leader, replica)
-            assert (now - old.cluster.node.closed.of(group).timestamp) >> 16 <= 350
 
     play(1, scenario, config=IDLE)
 

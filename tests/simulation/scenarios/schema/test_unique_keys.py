@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog.schema import index_backfill, partition_indexes
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.runs import FORGETFUL, run
@@ -42,13 +41,7 @@ def test_a_dropped_index_does_not_report_a_key_as_absent() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("at_once", [1, partition_indexes.CLEAR_MAX, None])
-def test_a_dropped_index_leaves_replicas_equal(
-    at_once: int | None, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if at_once:
-        monkeypatch.setattr(index_backfill, "RANGE_DROPS", 1_000)
-        monkeypatch.setattr(partition_indexes, "CLEAR_MAX", at_once)
+def test_a_dropped_index_leaves_replicas_equal() -> None:
     play(1, drop_what_some_have_collected, config=FORGETFUL)
 
 

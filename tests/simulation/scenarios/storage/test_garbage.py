@@ -4,8 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.jobs.ingest import partitions
-from cluster_core.replication import mvcc_gc
+from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.mvcc_gc import GcPass
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules import garbage
@@ -88,19 +87,6 @@ def test_collection_does_not_visit_the_entries_of_a_backfill(examined) -> None:
     play(1, scenario, nodes=1, config=CONFIG)
 
 
-def test_passes_are_full_while_an_earlier_release_may_open_the_store(examined, monkeypatch) -> None:
-    async def scenario(world: World) -> None:
-        await populate(world)
-        assert all(is_full for is_full, _, _ in examined)
-        monkeypatch.setattr(mvcc_gc, "GC_JOURNAL", 0)
-        examined.clear()
-        await asyncio.sleep(RETENTION_S)
-        assert sum(pairs for _, pairs, _ in examined) == PAIRS
-
-    monkeypatch.setattr(mvcc_gc, "GC_JOURNAL", 1_000)
-    play(1, scenario, nodes=1, config=CONFIG)
-
-
 @pytest.mark.full
 def test_no_full_pass_follows_a_load(examined) -> None:
     async def scenario(world: World) -> None:
@@ -116,8 +102,10 @@ def test_no_full_pass_follows_a_load(examined) -> None:
     play(1, scenario, config=CONFIG)
 
 
-def test_a_load_in_a_mixed_cluster_is_read_once_after_the_retention(examined, monkeypatch) -> None:
-    monkeypatch.setattr(partitions, "JOURNALED_LOADS", 1_000)
+def test_a_load_that_an_earlier_release_began_is_read_once_after_the_retention(
+    examined, monkeypatch
+) -> None:
+    monkeypatch.setattr(Draft, "declare_no_garbage", lambda _: None)
 
     async def scenario(world: World) -> None:
         await backed_up(world)
