@@ -14,7 +14,7 @@ def test_the_recipes_migrate_only_the_clones(tmp_path: Path) -> None:
     with Shell(tmp_path, ports_for(8080), partition_count=2) as shell:
         play(session_of(ROOT / "docs/operate/clones.md"), shell)
         assert shell.do('kotoba -d shop cypher --format csv "$check" 2> /dev/null').split() == [
-            '"migrated"',
+            "migrated",
             "0",
         ]
 

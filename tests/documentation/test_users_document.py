@@ -15,8 +15,8 @@ def test_every_command_gives_the_documented_output(tmp_path):
         play(session_of(DOCUMENT), shell)
         connect_driver(shell, auth=("ada", "tr0ub4dor"))
         count = 'cypher "MATCH (o:Order) RETURN count(o) AS n" --format csv 2> /dev/null'
-        assert shell.do(f"KOTOBA_PASSWORD=tr0ub4dor kotoba -u ada {count}").split() == ['"n"', "1"]
-        assert shell.do(f"kotoba --key-file orders.key {count}").split() == ['"n"', "1"]
+        assert shell.do(f"KOTOBA_PASSWORD=tr0ub4dor kotoba -u ada {count}").split() == ["n", "1"]
+        assert shell.do(f"kotoba --key-file orders.key {count}").split() == ["n", "1"]
         assert "forbidden" in shell.run("kotoba --key-file orders.key keys")
         for password in ("correct-horse", "battery-staple", "tr0ub4dor"):
             assert password not in shell.background()

@@ -1,6 +1,5 @@
 """Compares commands, bulk loads and column caches with those of the previous release."""
 
-import csv
 import json
 import re
 import subprocess
@@ -87,7 +86,7 @@ def outcomes(source, cluster, database):
     for user in ("root", "clerk"):
         options = (f"--user={user}", f"--database={database}")
         kotoba(source, cluster, *options, "export", "--nodes=nodes.csv")
-        found[user] = list(csv.reader((cluster.folder / "nodes.csv").read_text().splitlines()))
+        found[user] = (cluster.folder / "nodes.csv").read_text().splitlines()
         (cluster.folder / "nodes.csv").unlink()
     script = "CREATE (:Old)-[:R]->(:Old);\nCREATE ROLE limited;\nCREATE (:Old)"
     found["exit code"], _, error = kotoba(*as_root, "cypher", script, check=False)

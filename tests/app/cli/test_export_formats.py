@@ -128,11 +128,12 @@ async def test_formulas_stay_text_and_negative_numbers_stay_numbers(address, cap
 @pytest.mark.parametrize(
     ("columns", "expected"),
     [
-        ("null AS a, '' AS b, 1.5 AS c, 'x;=1' AS d", '"a","b","c","d"\n,"",1.5,"x;=1"\n'),
-        ("null AS a", '"a"\n""\n'),
+        ("null AS a, '' AS b, 1.5 AS c, 'x;=1' AS d", 'a,b,c,d\n,"",1.5,"x;=1"\n'),
+        ("null AS a", 'a\n""\n'),
+        (r"'\\\\host\\share\\' AS a, ' b' AS b", 'a,b\n\\\\host\\share\\," b"\n'),
     ],
 )
-async def test_text_is_quoted_and_null_is_not_unless_alone(address, capsys, columns, expected):
+async def test_only_text_that_could_be_misread_is_quoted(address, capsys, columns, expected):
     assert await kotoba(address, "cypher", f"RETURN {columns}", "--format=csv") == 0
     assert capsys.readouterr().out == expected
 

@@ -84,7 +84,7 @@ async def test_an_alias_of_a_second_database_is_exported_in_the_past(server, exp
         expected, _ = await export("ada", "--json", database="blue")
         then = json.loads(capsys.readouterr().err)["timestamp"]
         await db.cypher("MATCH (n) DETACH DELETE n")
-    empty = [[b'":ID",":LABEL"\n'], [b'":START_ID",":END_ID",":TYPE"\n']]
+    empty = [[b":ID,:LABEL\n"], [b":START_ID,:END_ID,:TYPE\n"]]
     assert await export("root", database="shop") == (empty, True)
     assert await export("root", f"--as-of={then}", database="shop") == (expected, True)
 

@@ -1,6 +1,5 @@
 """Tests of the exports for Neo4j that need no Neo4j: reports, refusals and files."""
 
-import csv
 import gzip
 import json
 
@@ -94,9 +93,9 @@ async def test_a_cell_has_an_offset_and_another_names_its_zone(tmp_path):
             {"texts": ["2020-01-02T03:04[Europe/Oslo]", "2020-01-02T03:04Z"]},
         )
         assert await kotoba(address, "export", "--format=neo4j-admin", str(tmp_path)) == 0
-    _, (*_, instants, zones) = csv.reader((tmp_path / "nodes-1.csv").read_text().splitlines())
+    instants, zones = (tmp_path / "nodes-1.csv").read_text().split(",")[-2:]
     assert instants.split("\x1f") == ["2020-01-02T03:04+01:00", "2020-01-02T03:04Z"]
-    assert zones.split("\x1f") == ["at", "Europe/Oslo Z"]
+    assert zones.strip().split("\x1f") == ["at", "Europe/Oslo Z"]
 
 
 @pytest.mark.parametrize(("format_", "expected"), [("cypher", "abc"), ("neo4j-admin", "ab")])

@@ -1,6 +1,5 @@
 """Compares exports of one random graph with the previous release's, throughout an upgrade."""
 
-import csv
 import random
 import subprocess
 import sys
@@ -70,12 +69,4 @@ def _export(source: Path, url: str) -> dict[str, Any]:
                 [*command, *arguments.split()], cwd=folder, capture_output=True, check=False
             )
             assert not done.returncode, done.stderr
-        return {file.name: _content(file) for file in Path(folder).iterdir()}
-
-
-def _content(file: Path) -> list[Any]:
-    """Compare the fields of CSV, however they are quoted. A graph's export has no empty string."""
-    if (delimiter := {".csv": ",", ".tsv": "\t"}.get(file.suffix)) is None:
-        return file_content(file)
-    with file.open(encoding="utf-8", newline="") as lines:
-        return list(csv.reader(lines, delimiter=delimiter))
+        return {file.name: file_content(file) for file in Path(folder).iterdir()}

@@ -13,7 +13,7 @@ from kotoba_client.arrow import arrow_array
 from kotoba_client.values import value_from_json
 from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
 from kotoba_server.cli.exports.table_batches import TableBatch
-from kotoba_server.cli.exports.targets import Cell, row_writer
+from kotoba_server.cli.exports.targets import row_writer
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.model.columns import PANDAS_INDEX
 
@@ -116,9 +116,9 @@ def _is_plain_item(text: str) -> bool:
     return text == text.strip() != "" and _LIST_DELIMITER not in text and "\0" not in text
 
 
-def _cell(value: Any, kind: str) -> Cell:
-    if value is None or type(value) is int or type(value) is float:
-        return value
+def _cell(value: Any, kind: str) -> str | None:
+    if value is None:
+        return None
     if kind == JSON:
         return json_text(value)
     if kind == "escaped" and (value.startswith("'") or _needs_escape(value)):

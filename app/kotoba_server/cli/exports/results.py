@@ -11,7 +11,7 @@ from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.arrow import text_of
 from kotoba_client.cypher import row_from_json
 from kotoba_server.cli.exports.spool import Spool
-from kotoba_server.cli.exports.targets import DELIMITERS, Cell, Target, row_writer
+from kotoba_server.cli.exports.targets import DELIMITERS, Target, row_writer
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["write_result"]
@@ -38,10 +38,10 @@ def _delimited(
 ) -> list[str]:
     protected = 0
 
-    def cell(value: Any) -> Cell:
+    def cell(value: Any) -> str | None:
         nonlocal protected
         if type(value) is int or (type(value) is float and isfinite(value)):
-            return value
+            return repr(value)
         text = text_of(value)
         if text is None or not is_formula(text):
             return text
@@ -49,10 +49,10 @@ def _delimited(
         return f"'{text}"
 
     write_row = row_writer(stream, delimiter)
-    write_row(list(map(cell, columns)))
+    write_row(map(cell, columns))
     for rows in batches:
         for row in rows:
-            write_row(list(map(cell, row_from_json(row))))
+            write_row(map(cell, row_from_json(row)))
     note = (
         f"{protected:,} field{'s' * (protected != 1)} got a leading apostrophe, so that "
         "spreadsheets run no formula; Parquet and NDJSON keep text unchanged"

@@ -2,8 +2,10 @@
 
 import csv
 import gzip
+import re
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections import UserString
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,18 +20,19 @@ __all__ = [
     "GRAPH_FORMATS",
     "STDOUT",
     "TABLE_FORMATS",
-    "Cell",
     "Target",
     "neo4j_target",
     "row_writer",
     "target_of",
 ]
 
-type Cell = str | int | float | None
-
 DELIMITERS: Final = {"csv": ",", "tsv": "\t"}
 TABLE_FORMATS: Final = ("csv", "tsv", "parquet", "ndjson")
 GRAPH_FORMATS: Final = (*TABLE_FORMATS, "graphml")
+
+_NEEDS_QUOTES: Final = re.compile(r'[",;\t\r\n]|\A\s|\s\Z|\A\Z')
+"""A spreadsheet may split a field at any delimiter, and find a formula behind it. Other text stays
+bare, because ``LOAD CSV`` reads a backslash between quotes as an escape."""
 
 _NEO4J_FORMATS: Final = ("cypher", "neo4j-admin")
 _ALIASES: Final = {"jsonl": "ndjson", "pq": "parquet"}
@@ -97,14 +100,21 @@ def target_of(name: str, format: str | None, allowed: Sequence[str]) -> Target:
     return Target(name, chosen)
 
 
-def row_writer(stream: BinaryIO, delimiter: str) -> Callable[[list[Cell]], int]:
+def row_writer(stream: BinaryIO, delimiter: str) -> Callable[[Iterable[str | None]], int]:
     """Return a function that writes a row of CSV in UTF-8, and returns its size in bytes.
 
-    All text is quoted. As in PostgreSQL, null is an empty field, and an empty string is ``""``.
+    As in PostgreSQL, null is an empty field, and an empty string is ``""``.
     """
     encoder = SimpleNamespace(write=lambda line: stream.write(line.encode()))
     writer = csv.writer(
         encoder, delimiter=delimiter, lineterminator="\n", quoting=csv.QUOTE_STRINGS
     )
-    # A lone null would be an empty line, which readers skip.
-    return lambda cells: writer.writerow([""] if cells == [None] else cells)
+
+    def write(cells: Iterable[str | None]) -> int:
+        # The writer quotes exactly the instances of str.
+        fields = [UserString(it) if it and not _NEEDS_QUOTES.search(it) else it for it in cells]
+        # A lone null would be an empty line, which readers skip.
+        size: int = writer.writerow([""] if fields == [None] else fields)
+        return size
+
+    return write

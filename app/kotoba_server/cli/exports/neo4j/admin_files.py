@@ -128,7 +128,7 @@ class AdminFiles:
         self._script.write(schema.encode())
         writers = {name: row_writer(self._open(name), ",") for name in headers}
         for name, header in headers.items():
-            writers[name]([*header])
+            writers[name](header)
         buffer_bytes = _BUFFER_BYTES_MIN
         for rows in self._spool.batches(meter, "writing"):
             for name, cells in rows:
