@@ -1,5 +1,6 @@
 """Tests of option parsing, help and usage errors of both programs."""
 
+import io
 import re
 import socket
 from collections.abc import Iterator
@@ -248,3 +249,11 @@ def test_cypher_in_place_of_json_points_to_kotoba_cypher(
 ) -> None:
     assert client(command, statement) == 2
     assert capsys.readouterr().err.endswith(f"run: kotoba cypher '{statement}'\n")
+
+
+def test_standard_input_keeps_the_line_ends_in_its_strings(monkeypatch) -> None:
+    from kotoba_server.cli.commands.client import read_argument
+
+    script = 'RETURN "a\r\nb", "a\rb"'
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(script.encode()), "utf-8"))
+    assert read_argument("-") == script

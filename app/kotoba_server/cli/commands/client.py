@@ -180,8 +180,8 @@ def read_argument(text: str) -> str:
         return text
     try:
         content = sys.stdin.buffer.read() if text == "-" else Path(text[1:]).read_bytes()
-        encoding = sys.stdin.encoding if text == "-" else None
-        return DecodedText(io.BufferedReader(io.BytesIO(content)), encoding, newline=None).read()
+        encoding, newline = (sys.stdin.encoding, "") if text == "-" else (None, None)
+        return DecodedText(io.BufferedReader(io.BytesIO(content)), encoding, newline=newline).read()
     except (OSError, Unreadable) as error:
         name = "stdin" if text == "-" else text[1:]
         why = (getattr(error, "strerror", None) or "").lower() or error
