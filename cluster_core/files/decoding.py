@@ -16,7 +16,7 @@ __all__ = ["DecodedText", "encoding_of"]
 
 _MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 """The mark of UTF-32-LE begins with that of UTF-16-LE."""
-_WIDE: Final = re.compile(rb"[^\n]*\n?\0")
+_WIDE: Final = re.compile(rb"[^\r\n]*[\r\n]?\0")
 """UTF-16 without a mark may be valid UTF-8, but has zero bytes in its first line."""
 _INVALID: Final = "kotoba-invalid"
 """Invalid bytes become a surrogate. An exception would lose the lines before them."""

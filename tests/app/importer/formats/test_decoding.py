@@ -5,6 +5,7 @@ import io
 
 import pytest
 
+from cluster_core.files.decoding import DecodedText
 from kotoba_server.cli.commands.client import read_argument
 from kotoba_server.command_errors import CommandFailed
 from tests.app.importer.planned import rows_of
@@ -94,3 +95,8 @@ def test_a_script_is_utf8_or_has_a_byte_order_mark(read_script, encoding):
 def test_a_script_in_a_code_page_is_refused_with_its_line(read_script):
     with pytest.raises(CommandFailed, match="line 2: not UTF-8; save it as UTF-8"):
         read_script("RETURN\r\n'é'".encode("cp1252"))
+
+
+def test_a_zero_byte_after_the_first_line_is_text_whatever_ends_the_lines():
+    content = b"id,name\r1,a\r2,b\0c\r"
+    assert DecodedText(io.BufferedReader(io.BytesIO(content))).read() == content.decode()
