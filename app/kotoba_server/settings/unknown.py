@@ -16,6 +16,17 @@ _SETTINGS: Final = CLIENT_VARIABLES | set(map(variable_of, NodeSettings.model_fi
 _OF_THE_CHART: Final = "KOTOBA_AUTH_PASSWORD"
 """The Helm chart builds ``KOTOBA_AUTH`` from it."""
 
+_RETIRED: Final = {
+    "KOTOBA_FAIL_AFTER_MS": "KOTOBA_FAILURE_TIMEOUT_MS",
+    "KOTOBA_FOLLOW_CA": "KOTOBA_PRIMARY_CA",
+    "KOTOBA_FOLLOW_KEY_FILE": "KOTOBA_PRIMARY_KEY_FILE",
+    "KOTOBA_FOLLOW_SOURCES": "KOTOBA_PRIMARY_ADDRESSES",
+    "KOTOBA_FULL_SYNC_INTERVAL_MS": "KOTOBA_CONSISTENCY_CHECK_INTERVAL_MS",
+    "KOTOBA_FULL_SYNC_SHARE": "KOTOBA_CONSISTENCY_CHECK_SHARE",
+    "KOTOBA_WARM_BYTES_MAX": "KOTOBA_CACHE_BYTES_MAX",
+}
+"""Names that 0.9.0 accepted, with their successors. The most similar setting is another one."""
+
 _SERVICE_LINK: Final = re.compile(
     r"\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?="
     r"|PORT=(tcp|udp|sctp)://)"
@@ -36,6 +47,6 @@ def _is_unknown(name: str, value: str) -> bool:
 
 
 def _warning(name: str) -> str:
-    nearest = nearest_variable(name, _SETTINGS)
+    nearest = _RETIRED.get(name.upper()) or nearest_variable(name, _SETTINGS)
     advice = f"; did you mean {nearest}?" if nearest else ""
     return f"{name} is not a setting, and is ignored{advice}"

@@ -31,6 +31,8 @@ SOURCES = (
         ("kotoba_peer", "KOTOBA_PEERS"),
         ("KOTOBA_DATADIR", "KOTOBA_DATA_DIR"),
         ("KOTOBA_ULR", "KOTOBA_URL"),
+        ("KOTOBA_WARM_BYTES_MAX", "KOTOBA_CACHE_BYTES_MAX"),
+        ("KOTOBA_FOLLOW_KEY_FILE", "KOTOBA_PRIMARY_KEY_FILE"),
         ("KOTOBA_XYZZY", None),
         ("KOTOBA_", None),
     ],
