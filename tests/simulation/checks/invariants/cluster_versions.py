@@ -1,7 +1,6 @@
 """Invariant: the cluster version never falls, and no member can run a release too old for it."""
 
 from cluster_core.common.types import META_GROUP
-from cluster_core.common.versioning.versions import FLOOR
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.world import World
@@ -18,7 +17,7 @@ class ClusterVersions:
         for view in replicas:
             if view.group == META_GROUP:
                 self._check_order(view.founded.member_directory.members)
-        if self._newest is not None and self._newest.cluster_version > FLOOR:
+        if self._newest is not None:
             self._check_folders(self._newest)
 
     def _check_order(self, members: MemberList) -> None:
