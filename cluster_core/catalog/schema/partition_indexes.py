@@ -372,11 +372,15 @@ class PartitionIndexes:
             some = left[at : at + DEFINITIONS_MAX]
             await self.move(some, IndexState.DROPPING)
             await self._wait_for_earlier(some)
-            draft = self._draft()
-            for definition in some:
-                draft.clear(*self._range_of(definition))
-            await self._propose(draft)
+            await self._clear(some)
             await self.move(some, IndexState.GONE)
+
+    async def _clear(self, definitions: Sequence[IndexDefinition]) -> None:
+        """Delete the entries of each index as one range."""
+        draft = self._draft()
+        for definition in definitions:
+            draft.clear(*self._range_of(definition))
+        await self._propose(draft)
 
     def _range_of(self, definition: IndexDefinition) -> tuple[bytes, bytes]:
         prefix = keys.index_prefix(self.replica.group, definition.id)
