@@ -251,9 +251,11 @@ def test_cypher_in_place_of_json_points_to_kotoba_cypher(
     assert capsys.readouterr().err.endswith(f"run: kotoba cypher '{statement}'\n")
 
 
-def test_standard_input_keeps_the_line_ends_in_its_strings(monkeypatch) -> None:
+def test_only_standard_input_keeps_its_line_ends(monkeypatch, tmp_path) -> None:
     from kotoba_server.cli.commands.client import read_argument
 
     script = 'RETURN "a\r\nb", "a\rb"'
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(script.encode()), "utf-8"))
     assert read_argument("-") == script
+    (tmp_path / "a.cypher").write_bytes(script.encode())
+    assert read_argument(f"@{tmp_path}/a.cypher") == 'RETURN "a\nb", "a\nb"'

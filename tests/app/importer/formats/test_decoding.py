@@ -89,7 +89,7 @@ def read_script(request, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_script_is_utf8_or_has_a_byte_order_mark(read_script, encoding):
-    assert read_script("RETURN\r\n'é'".encode(encoding)) == "RETURN\n'é'"
+    assert read_script("RETURN\r\n'é'".encode(encoding)).splitlines() == ["RETURN", "'é'"]
 
 
 def test_a_script_in_a_code_page_is_refused_with_its_line(read_script):
