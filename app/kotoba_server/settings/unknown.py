@@ -17,15 +17,15 @@ _OF_THE_CHART: Final = "KOTOBA_AUTH_PASSWORD"
 """The Helm chart builds ``KOTOBA_AUTH`` from it."""
 
 _RETIRED: Final = {
-    "KOTOBA_FAIL_AFTER_MS": "KOTOBA_FAILURE_TIMEOUT_MS",
-    "KOTOBA_FOLLOW_CA": "KOTOBA_PRIMARY_CA",
-    "KOTOBA_FOLLOW_KEY_FILE": "KOTOBA_PRIMARY_KEY_FILE",
-    "KOTOBA_FOLLOW_SOURCES": "KOTOBA_PRIMARY_ADDRESSES",
-    "KOTOBA_FULL_SYNC_INTERVAL_MS": "KOTOBA_CONSISTENCY_CHECK_INTERVAL_MS",
-    "KOTOBA_FULL_SYNC_SHARE": "KOTOBA_CONSISTENCY_CHECK_SHARE",
-    "KOTOBA_WARM_BYTES_MAX": "KOTOBA_CACHE_BYTES_MAX",
+    "fail_after_ms": "failure_timeout_ms",
+    "follow_ca": "primary_ca",
+    "follow_key_file": "primary_key_file",
+    "follow_sources": "primary_addresses",
+    "full_sync_interval_ms": "consistency_check_interval_ms",
+    "full_sync_share": "consistency_check_share",
+    "warm_bytes_max": "cache_bytes_max",
 }
-"""Names that 0.9.0 accepted, with their successors. The most similar setting is another one."""
+"""Settings that 0.9.0 accepted, with their successors, which similarity would not find."""
 
 _SERVICE_LINK: Final = re.compile(
     r"\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?="
@@ -47,6 +47,7 @@ def _is_unknown(name: str, value: str) -> bool:
 
 
 def _warning(name: str) -> str:
-    nearest = _RETIRED.get(name.upper()) or nearest_variable(name, _SETTINGS)
+    successor = _RETIRED.get(name[len(PREFIX) :].lower())
+    nearest = variable_of(successor) if successor else nearest_variable(name, _SETTINGS)
     advice = f"; did you mean {nearest}?" if nearest else ""
     return f"{name} is not a setting, and is ignored{advice}"
