@@ -15,8 +15,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.catalog.manifest_file import format_in
 from cluster_core.common.ports import Engine
-from cluster_core.migrations import compatibility_level, manifests
-from cluster_core.migrations.format_1 import folder as format_1
+from cluster_core.migrations import compatibility_level, format_1, manifests
 
 __all__ = ["MIGRATIONS", "migrate", "migrate_manifest", "migrate_store", "needs_migration"]
 
