@@ -121,7 +121,8 @@ class FakeNode:
             return 200, json.dumps(document).encode(), {}
         if path == "/v1/indexes":
             if body:
-                self.indexes.append({**json.loads(body), "state": "ready", "twins": []})
+                built = {"state": "ready", "twins": [], "for_relationships": False}
+                self.indexes.append(json.loads(body) | built)
             return 200, json.dumps({"indexes": self.indexes}).encode(), {}
         if path.startswith(("/v1/nodes?", "/v1/edges?")):
             self.deletions.append(path.removeprefix("/v1/"))
