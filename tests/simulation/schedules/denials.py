@@ -23,6 +23,7 @@ from tests.simulation.harness.world import World
 from tests.simulation.schedules import users
 from tests.simulation.schedules.database_backups import Site
 from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
+from tests.simulation.schedules.standby_databases import all_caught_up
 from tests.simulation.schedules.steps import settle
 
 CONFIG: Final = replace(users.FOUNDED, partition_count=1)
@@ -229,7 +230,7 @@ async def follow_upgrade_and_switch(pair: Pair, denied: Denied = READING) -> Non
     version = FLOOR
     await _run(site, denied.revoke)
     await follow()
-    await caught_up(primary, standby)
+    await all_caught_up(primary, standby)
     version = FLOOR - 1
     await asyncio.sleep(3)
     await _run(site, denied.deny)
