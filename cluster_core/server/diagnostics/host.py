@@ -15,6 +15,7 @@ __all__ = [
     "keys_bypassed",
     "plugins_differ",
     "query_log_failed",
+    "release_refused",
     "settings_differ",
     "task_failed",
     "versions_differ",
@@ -140,10 +141,7 @@ def settings_differ(facts: Facts) -> Iterator[Issue]:
         )
 
 
-def versions_differ(facts: Facts) -> Iterator[Issue]:
-    by_version: dict[str, list[NodeName]] = defaultdict(list)
-    for node, report in sorted(facts.reports.items()):
-        by_version[report.version].append(name_of(node))
+def release_refused(facts: Facts) -> Iterator[Issue]:
     refused = [member for member in facts.serving if member.member_id in facts.unsupported]
     if refused:
         yield Issue(
@@ -155,7 +153,13 @@ def versions_differ(facts: Facts) -> Iterator[Issue]:
             command="kotoba-cluster --version",
             nodes=[member.node_id for member in refused],
         )
-    elif len(by_version) > 1:
+
+
+def versions_differ(facts: Facts) -> Iterator[Issue]:
+    by_version: dict[str, list[NodeName]] = defaultdict(list)
+    for node, report in sorted(facts.reports.items()):
+        by_version[report.version].append(name_of(node))
+    if len(by_version) > 1:
         who = "; ".join(f"{version} at {listed(at)}" for version, at in by_version.items())
         yield Issue(
             code="versions_differ",

@@ -29,6 +29,7 @@ __all__ = ["issues_in"]
 _Rule = Callable[[Facts], Iterator[Issue]]
 
 _RULES: Final[tuple[_Rule, ...]] = (
+    host.release_refused,
     host.task_failed,
     damage.store_damaged,
     members.no_cluster_leader,
@@ -94,6 +95,8 @@ def issues_in(facts: Facts) -> list[Issue]:
     """Return all issues, most severe first."""
     if facts.trouble is not None:
         return [*damage.store_damaged(facts)] or [_not_joined(facts)]
+    if facts.leader is None and (refusals := [*host.release_refused(facts)]):
+        return refusals  # the refused servers may be serving, so advice on an outage would mislead
     databases = {name: replace(facts, **own) for name, own in (facts.databases or {}).items()}
     found: list[Issue] = []
     for rule in _RULES:

@@ -449,7 +449,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         ],
     ),
     (
-        replace(with_report("node2", version="1.1.0"), unsupported={"node3": "node3 runs 0.8.0"}),
+        replace(WELL, unsupported={"node3": "node3 runs 0.8.0"}),
         [("critical", "versions_differ", "servers are refused: node3 runs 0.8.0")],
     ),
     (
@@ -477,6 +477,13 @@ def test_each_diagnostic_rule_reports_its_issue(
     assert [one[:2] for one in found] == [one[:2] for one in expected], found
     for (_, _, said), (_, _, begins) in zip(found, expected, strict=True):
         assert said.startswith(begins)
+
+
+def test_a_server_that_refuses_the_majority_reports_only_that() -> None:
+    cut_off = replace(WELL, leader=None)
+    refusing = replace(cut_off, unsupported=dict.fromkeys(("node2", "node3"), "it runs 0.8.0"))
+    assert any("recover" in issue.command for issue in issues_in(cut_off))
+    assert [issue.code for issue in issues_in(refusing)] == ["versions_differ"]
 
 
 def test_there_is_a_case_for_every_code() -> None:
