@@ -31,6 +31,7 @@ from tests.previous_release import PREVIOUS_REPORTS
 
 FACTS = {release: facts_of(f"backups-{release}") for release in recorded("backups")}
 CHAINS = [(release, chain) for release, facts in FACTS.items() for chain in facts["chains"]]
+WITH_A_LEVEL = ("0.2.0", "0.3.0", "0.4.0", "format-4", "format-5")
 
 _scrypt_once = cache(hashlib.scrypt)
 
@@ -73,6 +74,8 @@ async def test_a_restore_answers_as_the_release_that_wrote_the_backup(
         async with client_of(server, ADMIN_KEY) as http:
             as_of = None if backup is backups[-1] else backup["upto"]
             await restore(http, target, as_of=as_of, with_keys=True)
+            notes = str((await send(http, "GET", "/v1/restore"))["notes"])
+            assert ("NEO4J_DATABASE=neo4j" in notes) == (release in WITH_A_LEVEL)
             await cypher(http, "CALL db.awaitIndexes()")
             assert await policies_of_the_notes(http) == backup["expiry"]
             for question, expected in backup["answers"]:

@@ -92,7 +92,8 @@ def test_a_job_keeps_its_choice_of_databases_until_it_is_changed():
             await site.ask(databases=["shoe"])
         await site.back_up(databases=["neo4j"])
         (manifest,) = (name for name in site.target.content if name.endswith("backup.json"))
-        assert json.loads(site.target.content[manifest])["format"] == 1
+        parts = json.loads(site.target.content[manifest])["parts"]
+        assert [part["database"] for part in parts] == ["neo4j"]
         await site.back_up(databases=["Shop"])
         await site.write("shop")
         await site.back_up()
