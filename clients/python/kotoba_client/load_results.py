@@ -1,5 +1,8 @@
 """The result of loading a data frame."""
 
+# Keeps `__annotations__` in each class's `__dict__`, where some tools look for its public fields.
+from __future__ import annotations
+
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 

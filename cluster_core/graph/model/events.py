@@ -3,6 +3,9 @@
 To add a cluster event, add a member to :class:`EventType`. The documentation is generated from it.
 """
 
+# Keeps `__annotations__` in each class's `__dict__`, where some tools look for its public fields.
+from __future__ import annotations
+
 from enum import StrEnum
 
 import msgspec
