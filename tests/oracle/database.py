@@ -53,6 +53,8 @@ class Database:
 
     def run(self, case: Case) -> Outcome:
         self._load(case.graph)
+        if case.graph.data not in self._elements:
+            self._elements[case.graph.data] = repr(self.elements())
         answers = self._transact(case) if case.ending else [*map(self.commit, case.statements)]
         graph, schema = [], []
         if any(statement.may_write for statement in case.statements):
@@ -65,7 +67,10 @@ class Database:
         return Outcome(answers, graph, schema)
 
     def reload(self, graph: Graph) -> None:
-        """Create a new copy of a graph, which other sessions may then change."""
+        """Create a new copy of a graph, which other sessions may then change.
+
+        No copy is read, so each leaves the server's column cache equally cold.
+        """
         self._data = None
         self._load(graph)
         self._data = None
@@ -119,8 +124,6 @@ class Database:
         if graph.data != self._data:
             for text in graph.data:
                 self.rows(text)
-        if graph.data not in self._elements:
-            self._elements[graph.data] = repr(self.elements())
         self._data, self._schema = graph
 
     def rows(self, text: str, **parameters) -> list:
