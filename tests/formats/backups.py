@@ -116,7 +116,7 @@ GRAPH: Final[tuple[Statements, ...]] = (
         ),
     },
 )
-"""What precedes each backup. So do ``ACCOUNTS`` and, in the chain ``databases``, ``DATABASES``."""
+"""The statements that precede each backup. So do ``ACCOUNTS`` and, in the chain ``databases``, ``DATABASES``."""
 
 ACCOUNTS: Final[tuple[Statements, ...]] = (
     {
@@ -254,7 +254,7 @@ ATTEMPTS: Final = (
     "DROP INDEX missing IF EXISTS",
     "DROP CONSTRAINT missing IF EXISTS",
 )
-"""What everyone tries in each database. The writes that succeed are part of the next increment."""
+"""The statements that each user tries in each database. Successful writes join the next backup."""
 
 
 class Question(TypedDict):
