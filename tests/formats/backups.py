@@ -116,7 +116,7 @@ GRAPH: Final[tuple[Statements, ...]] = (
         ),
     },
 )
-"""The statements that precede each backup. So do ``ACCOUNTS`` and, in the chain ``databases``, ``DATABASES``."""
+"""The writes before each backup, with ``ACCOUNTS`` and, in one chain, ``DATABASES``."""
 
 ACCOUNTS: Final[tuple[Statements, ...]] = (
     {
