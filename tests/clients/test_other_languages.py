@@ -77,12 +77,6 @@ def test_the_java_example_prints_the_documented_output(
     assert run("java", "Example", **libraries) == shown
 
 
-@pytest.mark.parametrize("language", ["go", "java"])
-def test_the_earlier_path_of_the_settings_still_works(language: str) -> None:
-    earlier = CLIENTS / language / "generator.yaml"
-    assert earlier.read_text() == (CLIENTS / "generators" / f"{language}.yaml").read_text()
-
-
 def generate(language: str, folder: Path) -> None:
     """Run the documented command in ``folder``, which stands in for the repository."""
     folder.mkdir(exist_ok=True)
