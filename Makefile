@@ -113,7 +113,7 @@ $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
 	@echo "setting up $(VENV) (once; takes a minute)"
 	@$(PIP) install --quiet --disable-pip-version-check -c constraints.txt --upgrade pip
 	@$(PIP) $(PINNED) --group dev -e .
-	@$(PIP) install --quiet --disable-pip-version-check --no-warn-conflicts --upgrade --target $(VENV)/earlier --group earlier
+	@PIP_CONSTRAINT= $(PIP) install --quiet --disable-pip-version-check --no-warn-conflicts --upgrade --target $(VENV)/earlier --group earlier
 	@touch $(READY)
 
 # The large packages that only slow tests need.
