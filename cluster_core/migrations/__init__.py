@@ -3,7 +3,7 @@
 The rest of the database knows only the current formats. Every migration is repeatable: it decides
 from the data whether it applies, and may be interrupted anywhere.
 
-Folders of formats 2 to 11 need no row, because their data is valid in format 12. Three kinds of old
+Folders of formats 2 to 12 need no row, because their data is valid in format 13. Three kinds of old
 data cannot be converted by one server alone, and so have readers in the engine: log entries that
 were not yet applied, transactions that were staged (``txn/recovery.py``), and the stored forms of
 privileges (``catalog/access/role_rules.py``).

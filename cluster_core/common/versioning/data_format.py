@@ -34,7 +34,7 @@ __all__ = [
     "raise_format",
 ]
 
-FORMAT_VERSION: Final = 12
+FORMAT_VERSION: Final = 13
 """Incremented when older data becomes unreadable or older programs would misread new data.
 
 - 2: keys identify entities by 8 bytes.
@@ -48,6 +48,7 @@ FORMAT_VERSION: Final = 12
 - 10: the read set in an intent may name the used parts of a node (cluster version 11).
 - 11: the read set in an intent may name locked keys (cluster version 12).
 - 12: the action rules of roles, aliases and clones (cluster version 13).
+- 13: the features of cluster version 14 (``versions.py``).
 """
 
 FORMAT_AT_START: Final = 12

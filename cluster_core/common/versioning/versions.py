@@ -14,3 +14,6 @@ PREVIOUS_RELEASE: Final = "0.9.0"
 FLOOR: Final = 13
 """The cluster version of the previous release. Its features are always in use, even while the
 member list of an older cluster still has a lower version."""
+
+V0_10_COMMAND_BATCHES: Final = 14
+"""The schema or administration commands of a transaction commit together."""

@@ -41,7 +41,7 @@ __all__ = [
 SESSION_BYTES: Final = 16
 
 
-SPOKEN: Final = Protocols(FLOOR, 13)
+SPOKEN: Final = Protocols(FLOOR, 14)
 """The supported peer protocol versions. The version rises when an older release would fail to
 understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 """
