@@ -147,8 +147,7 @@ class CypherExecutor:
     @property
     def reports_client_timeout(self) -> bool:
         """True if the timeout has a Neo4j code of its own. One that the server shortens has not."""
-        is_granted = self.timeout_ms is not None and self.timeout_ms == self.options.timeout_ms
-        return is_granted and "client-timeout-code" in self._cluster.config.limits.neo4j_behaviours
+        return self.timeout_ms is not None and self.timeout_ms == self.options.timeout_ms
 
     # Explicit transactions.
 

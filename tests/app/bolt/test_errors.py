@@ -308,7 +308,7 @@ async def test_the_commit_detects_a_concurrent_duplicate(session, cluster):
 async def test_a_write_that_times_out_before_its_commit_is_not_in_doubt(session, statement):
     with pytest.raises(Neo4jError) as raised:
         await run(session, Query(statement, timeout=0.1))
-    assert raised.value.code == "Neo.ClientError.Transaction.TransactionTimedOut"
+    assert raised.value.code == "Neo.ClientError.Transaction.TransactionTimedOutClientConfiguration"
 
 
 @pytest.mark.slow

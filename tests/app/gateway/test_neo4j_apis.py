@@ -217,7 +217,7 @@ async def test_a_request_sets_its_timeout_up_to_the_limit(served):
     _, http = served
     endless = listed("UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b RETURN sum(a % b)")
     stopped = await http.post(f"{TX}/commit", json=endless, headers={"max-execution-time": "20"})
-    assert outcome(stopped) == (200, "TransactionTimedOut")
+    assert outcome(stopped) == (200, "TransactionTimedOutClientConfiguration")
     refused = await http.post(f"{TX}/commit", json=endless, headers={"max-execution-time": "soon"})
     assert outcome(refused) == (200, "Invalid")
     begun = [await http.post(f"{QUERY}/tx", json={"maxExecutionTime": s}) for s in (0, 600, 10**9)]
