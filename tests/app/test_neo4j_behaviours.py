@@ -1,4 +1,4 @@
-"""Tests of the setting ``neo4j_behaviours``."""
+"""Tests of mixed lists, the code of a timeout, and the setting ``neo4j_behaviours``."""
 
 import httpx
 import pytest
@@ -6,6 +6,8 @@ from neo4j import AsyncGraphDatabase, Query
 from neo4j.exceptions import Neo4jError
 from typer.testing import CliRunner
 
+from cluster_core.errors import AlreadyExists
+from cluster_core.graph.requests.operations import CreateNode
 from kotoba_server.cli.server import server_app
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.fuzz.runs import serving
@@ -21,26 +23,50 @@ WRITES = (
 )
 
 
-@pytest.mark.parametrize(
-    ("behaviours", "stored"), [((), "[2, 1.5]"), (("float-lists",), "[2.0, 1.5]")]
-)
-async def test_mixed_numbers_are_stored_as_floats_on_request(behaviours, stored):
-    async with serving(keys=False, neo4j_behaviours=behaviours) as (cluster, _):
+async def test_mixed_numbers_are_stored_as_floats():
+    stored = "[2.0, 1.5]"
+    async with serving(keys=False) as (cluster, _):
         for write in WRITES:
             written = await value_of(cluster, f"{write} RETURN DISTINCT e.list", list=[2, 1.5])
             assert repr(written) == stored, write
         assert repr(await value_of(cluster, "MATCH (e:Merged) RETURN e.list")) == stored
         census = "CALL apoc.meta.relTypeProperties() YIELD propertyTypes RETURN propertyTypes"
         assert await rows_of(cluster, census) == [[["DoubleArray"]]]
-        for other in ([1, 2], [True, 1.5], [1, 1.5, "a"], []):
+        for other in (
+            [1, 2],
+            [True, 1.5],
+            [1, 1.5, "a"],
+            [],
+            [2**53 + 1, 2, 0.5],
+            [2**63 - 1, 0.5],
+        ):
             written = await value_of(cluster, f"{WRITES[0]} RETURN e.list", list=other)
             assert repr(written) == repr(other)
 
 
+async def test_a_stored_list_with_integers_is_the_same_key_as_its_floats():
+    async with serving(keys=False) as (cluster, _):
+        await rows_of(cluster, "CREATE CONSTRAINT FOR (n:Unique) REQUIRE n.key IS UNIQUE")
+        await rows_of(cluster, "CREATE INDEX FOR (n:Indexed) ON (n.key)")
+        await rows_of(cluster, "CALL db.awaitIndexes()")
+        for label in ("Unique", "Indexed", "Plain"):
+            await cluster.execute_operation(CreateNode((label,), {"key": [2, 1.5]}))
+            merge = f"MERGE (n:{label} {{key: $key}}) RETURN n.key"
+            for key in ([2, 1.5], [2.0, 1.5]):
+                assert repr(await rows_of(cluster, merge, key=key)) == "[[[2, 1.5]]]"
+        with pytest.raises(AlreadyExists):
+            await rows_of(cluster, "CREATE (:Unique {key: [2, 1.5]})")
+        await rows_of(cluster, "MATCH (n) SET n.key = n.key")
+        for label in ("Unique", "Indexed", "Plain"):
+            found = await rows_of(cluster, f"MATCH (n:{label} {{key: [2, 1.5]}}) RETURN n.key")
+            assert repr(found) == "[[[2.0, 1.5]]]"
+        with pytest.raises(AlreadyExists):
+            await cluster.execute_operation(CreateNode(("Unique",), {"key": [2, 1.5]}))
+
+
 async def test_only_the_timeout_of_a_client_gets_its_code():
-    limits = {"neo4j_behaviours": ("client-timeout-code",), "cypher_timeout_ms": 50}
     async with (
-        serving(keys=False, **limits) as (cluster, address),
+        serving(keys=False, cypher_timeout_ms=50) as (cluster, address),
         AsyncGraphDatabase.driver(f"bolt://{cluster.bolt_addresses()[0]}") as driver,
         driver.session() as session,
         httpx.AsyncClient(base_url=f"http://{address}", trust_env=False, timeout=60) as http,

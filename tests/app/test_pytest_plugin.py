@@ -162,7 +162,7 @@ def test_variables_keep_it_open_and_its_rows_in_order(monkeypatch):
 
 
 @pytest.mark.full
-def test_a_variable_lists_behaviours_of_neo4j(monkeypatch):
+def test_a_variable_may_name_behaviours_that_always_hold(monkeypatch):
     monkeypatch.setenv("KOTOBA_NEO4J_BEHAVIOURS", "client-timeout-code, float-lists")
     with closing(Servers()) as servers, servers.database() as database:
         (row,) = database.cypher("CREATE (n {sizes: [2, 1.5]}) RETURN n.sizes AS sizes")

@@ -27,7 +27,7 @@ def test_spark_writes_and_reads_a_graph_in_partitions(tmp_path: Path) -> None:
     command = [interpreter_with("spark"), HERE / "programs/spark_frames.py", *arguments]
     key = tmp_path / "admin.key"
     key.write_text(KEY)
-    options = {"partition_count": 6, "admin_key_file": key, "neo4j_behaviours": "float-lists"}
+    options = {"partition_count": 6, "admin_key_file": key}
     with LocalCluster(folder=tmp_path, options=options, bolt_port=free_run(3)) as servers:
         wait_routed(servers, 120, KEY)
         run_program(command, url_of(servers), tmp_path)

@@ -108,13 +108,6 @@ def _agree(are_alike: Callable[[Any, Any], bool], theirs, ours) -> bool:
     return is_list and all(map(partial(_agree, are_alike), theirs, ours))
 
 
-def _stores_floats(difference: Difference) -> bool:
-    def is_converted(theirs, ours) -> bool:
-        return (repr(theirs), repr(ours)) == ("[1.0, 2.5]", "[1, 2.5]")
-
-    return "[1, 2.5]" in repr(difference.case.statements) and _in_pairs(is_converted, difference)
-
-
 def _returns_sought_key(difference: Difference) -> bool:
     """Neo4j returns the float by which an index has found an integer."""
     case = difference.case
@@ -273,8 +266,6 @@ KNOWN: Final = (
     Known("Counters", "counters", _undoes_writes),
     Known("Query type", "query_type", _has_unreachable_write),
     Known("Stored numbers", "rows", _returns_sought_key),
-    Known("Stored numbers", "rows", _stores_floats),
-    Known("Stored numbers", "graph", _stores_floats),
     Known("`DELETE`", "rows", _returns_deleted),
     Known("`DELETE`", "refused", _reads_deleted),
     Known("`DELETE`", "refused", _disconnects_later),

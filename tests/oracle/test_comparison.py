@@ -138,12 +138,6 @@ DELETION = {"nodes-deleted": 1}
             [Answer(rows=[[3, 4]]), Answer(rows=[[4, 4.0]]), Answer(rows=[[3, 4.0]] * 2)],
         ),
         (
-            "CREATE (n {k: [1, 2.5]}) RETURN n.k, 1.0",
-            Answer(rows=[[[1.0, 2.5], 1.0]]),
-            Answer(rows=[[[1, 2.5], 1.0]]),
-            [Answer(rows=[[[1, 2.5], 1]])],
-        ),
-        (
             "MATCH (n), (m) DELETE n RETURN [n,m]",
             Answer(rows=[[node(), node("B")]], counters=DELETION),
             Answer(rows=[[node("A"), node("B")]], counters=DELETION),

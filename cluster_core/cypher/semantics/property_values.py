@@ -76,14 +76,20 @@ def mixes_numbers(value: Datum) -> bool:
     return type(value) is list and set(map(type, value)) - {NoneType} == {int, float}
 
 
-def with_float_lists(properties: Mapping[str, Datum]) -> dict[str, Value]:
-    """Return ``properties`` with only floats in each list that mixes numbers."""
-    return {
-        name: [item if item is None else float(item) for item in value]
-        if mixes_numbers(value)
-        else value
-        for name, value in properties.items()
-    }
+def with_float_lists(properties: Mapping[str, Datum]) -> Mapping[str, Value]:
+    """Return ``properties`` with only floats in each list that mixes numbers, as Neo4j stores it.
+
+    A list stays as it is if one of its integers equals no float. So the result always equals the
+    argument, and has the same keys in indexes and constraints.
+    """
+    if list not in map(type, properties.values()):
+        return properties
+    return {name: _widened(it) if mixes_numbers(it) else it for name, it in properties.items()}
+
+
+def _widened(numbers: list[Datum]) -> list[Datum]:
+    floats = [float(it) if type(it) is int and INT_MIN <= it <= INT_MAX else it for it in numbers]
+    return floats if floats == numbers else numbers
 
 
 def stored(value: Datum) -> Value:

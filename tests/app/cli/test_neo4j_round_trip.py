@@ -64,7 +64,7 @@ CREATE (:Changed {{id: 'changed', link: kotoba.link('{CID_EXAMPLE}'), numbers: [
     zoned: datetime('2020-01-01T12:00[EST]'),
     points: [point({{x: 1, y: 2}}), point({{x: 1, y: 2, z: 3}})]}})
 """
-REPORTED = {"big", "link", "mixed", "none", "numbers", "points", "zoned", "twice"}
+REPORTED = {"big", "link", "mixed", "none", "points", "zoned", "twice"}
 SHELL_POM = f"""<project><modelVersion>4.0.0</modelVersion>
 <groupId>kotoba</groupId><artifactId>shell</artifactId><version>0</version>
 <dependencies><dependency>

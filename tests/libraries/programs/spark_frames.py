@@ -78,7 +78,7 @@ def write_relationships() -> None:
 
 
 def write_with_a_statement() -> None:
-    """Each list mixes a float and an integer, which ``float-lists`` stores as floats."""
+    """Each list mixes a float and an integer, which Cypher stores as floats."""
     statement = "MATCH (n:Rice {id: event.id}) SET n.moisture = [0.5, event.id]"
     write(numbered(LOTS, "id"), "overwrite", {"query": statement})
 

@@ -91,12 +91,13 @@ class CheckedBuffer(WriteBuffer):
     ) -> bool:
         """An unchanged value needs no privilege, so that a program can save a whole object."""
         current, subject = element.current_properties(), subject_of(element)
-        if not self._may_set([subject], {*properties, *current} if replace else properties):
-            given = with_float_lists(properties) if self._has_float_lists else properties
-            updated = present({**given} if replace else {**current, **given})
-            for key in differences(current, updated):
-                self.require("set_property", subject, key)
-        return super().set_properties(element, properties, replace=replace)
+        if self._may_set([subject], {*properties, *current} if replace else properties):
+            return super().set_properties(element, properties, replace=replace)
+        changed = differences(current, properties).keys() & properties.keys()
+        given = {**properties, **with_float_lists({key: properties[key] for key in changed})}
+        for key in differences(current, present({**given} if replace else {**current, **given})):
+            self.require("set_property", subject, key)
+        return self._assign(element, given, replace=replace)
 
     def set_all_properties(
         self, elements: list[Element], maps: PlainMaps, *, replace: bool

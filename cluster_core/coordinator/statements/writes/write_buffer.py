@@ -134,7 +134,6 @@ class WriteBuffer:
         self.digests: Final = elements.digests
         self._elements = elements
         self._limits = limits
-        self._has_float_lists = "float-lists" in limits.neo4j_behaviours
         self._is_allowed = allowed
         self._before: dict[bytes, State | None] = {}
         """The state of each element before the current statement changed it, or None if it is
@@ -163,9 +162,8 @@ class WriteBuffer:
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
         checked = self._checked_labels(tuple(labels))
-        if self._has_float_lists:
-            properties = with_float_lists(properties)
-        node = Node(self._new_id(), checked, admitted := self._admitted(properties))
+        admitted = self._admitted(with_float_lists(properties))
+        node = Node(self._new_id(), checked, admitted)
         self._touch(node, is_created=True)
         self.operations.nodes_created += 1
         self.operations.labels_added += len(checked)
@@ -180,9 +178,7 @@ class WriteBuffer:
                 end.current_properties()  # raises
             _require_stored(end)
         self._checked_labels((type,))
-        if self._has_float_lists:
-            properties = with_float_lists(properties)
-        admitted = self._admitted(properties) if properties else {}
+        admitted = self._admitted(with_float_lists(properties)) if properties else {}
         made = Relationship(self._new_id(), type, source, target, admitted)
         self._touch(made, is_created=True)
         self.operations.relationships_created += 1
@@ -266,9 +262,10 @@ class WriteBuffer:
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
     ) -> bool:
+        return self._assign(element, with_float_lists(properties), replace=replace)
+
+    def _assign(self, element: Element, properties: Mapping[str, Value], *, replace: bool) -> bool:
         current = element.current_properties()
-        if self._has_float_lists:
-            properties = with_float_lists(properties)
         if is_routine := (
             not replace
             and self._are_routine(properties, len(current))

@@ -26,6 +26,7 @@ from cluster_core.errors import (
     IdempotencyKeyReused,
     RequestError,
 )
+from cluster_core.graph.requests.operations import CreateNode
 from tests.cluster_core.cypher.restricted.pruned_copy import denying
 from tests.cluster_core.cypher.restricted.pruned_writes import MODES, forbidding, session, writer_of
 
@@ -96,6 +97,16 @@ async def updates_keep_hidden_properties_and_their_indexes(office):
     assert [record.properties for record in records] == [{"name": "Ada"}, {"x": 1}]
     assert all(record.version == record.digest for record in records)
     assert await office.admin("MATCH (:Boss {salary: 7001})-[r]->() RETURN r.pin") == [[7002]]
+
+
+@trap()
+async def saving_an_unchanged_list_of_integers_and_floats_needs_no_privilege(office):
+    await office.node.execute_operation(CreateNode(("Box",), {"size": [2, 1.5]}))
+    office.forbid("set_property", "nodes", None, "size")
+    await office.clerk("MATCH (b:Box) SET b = {size: [2, 1.5], load: [1, 0.5]}")
+    stored = await office.admin("MATCH (b:Box) RETURN b.size, b.load")
+    assert repr(stored) == "[[[2, 1.5], [1.0, 0.5]]]"
+    await office.refused(Forbidden, "MATCH (b:Box) SET b.size = [2.0, 1.5]")
 
 
 @trap()
