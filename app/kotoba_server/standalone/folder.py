@@ -93,6 +93,11 @@ class SharedFolder:
         draft.touch(0o600)
         write_atomically(self.key_file, f"{secrets.token_hex()}\n".encode(), draft=draft)
 
+    def hide_key_from_git(self) -> None:
+        """Create a ``.gitignore``, unless the user has one, so that no commit publishes the key."""
+        with suppress(FileExistsError), (self.path / ".gitignore").open("x") as file:
+            file.write(f"/{self.key_file.name}\n/{_STATE}/\n")
+
     @contextmanager
     def mutex(self) -> Iterator[None]:
         with self.open("mutex") as file:

@@ -124,6 +124,7 @@ class FolderOpener:
                 return None
             self._refuse_if_live()
             self._check()
+            self._folder.hide_key_from_git()
             if not self._folder.key_file.exists():
                 self._folder.create_key()
             path, crashed = str(self._folder.path), Manifest.parse(server.read())

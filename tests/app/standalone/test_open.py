@@ -208,6 +208,23 @@ def test_a_writable_folder_of_another_user_opens_with_a_private_key(tmp_path, mo
         assert (tmp_path / "admin-key").stat().st_mode & 0o077 == 0
 
 
+def test_git_leaves_out_the_key_and_a_clone_still_opens(tmp_path):
+    def git(*arguments):
+        identity = "-c", "user.name=test", "-c", "user.email=test@example.org"
+        subprocess.run(["git", *identity, *arguments], cwd=tmp_path, check=True)
+
+    with kotobadb.open(tmp_path / "graph") as db:
+        db.cypher("CREATE ()")
+    git("init", "--quiet")
+    git("add", "graph")
+    git("commit", "--quiet", "--message", "Add a graph")
+    git("clone", "--quiet", ".", "clone")
+    assert not (tmp_path / "clone/graph/admin-key").exists()
+    with kotobadb.open(tmp_path / "clone/graph") as clone:
+        assert count(clone) == 1
+        assert clone.auth != db.auth
+
+
 def test_the_programs_tracing_does_not_concern_the_server(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(
         "import sys; sys.modules['opentelemetry.sdk'] = None"
