@@ -251,7 +251,7 @@ class HybridClock:
 
     def _look_ahead(self) -> None:
         assert self._vouched_ms is not None
-        wall_ms = self._vouched_ms + self._steady_ms() + AHEAD_MS_MAX
+        wall_ms = max(self._vouched_ms + self._steady_ms(), self._wall_ms()) + AHEAD_MS_MAX
         self._highest = last_of_ms(min(max(wall_ms, 0), WALL_MS_MAX))
 
     def _steady_ms(self) -> int:

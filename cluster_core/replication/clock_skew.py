@@ -16,7 +16,8 @@ its wall clock only while it is at most ``clock_offset_ms_max`` ahead of its pee
   earlier one afterwards: a starting server must follow the cluster it finds, while a running one
   knows better. Before the first round, the local clock is used.
 - Between rounds, the trusted reading advances with the monotonic clock, so a wall clock that jumps
-  ahead is never followed.
+  ahead is never followed. A single server has nobody to ask, and reads its wall clock directly:
+  the monotonic clock stands still while a machine sleeps.
 
 A server whose clock is too far ahead transfers its leaderships away, receives no new ones, and
 reports itself not ready. It still votes and replicates, because a majority may need it. Its
@@ -87,6 +88,8 @@ class VerifiedWallClock:
         self._wall = wall
         self.steady_s = wall.steady_s
         self._believed: Reading | None = None
+        self.is_alone = False
+        """True while no other server's clock counts, so that every reading is trusted."""
 
     def read(self) -> Reading:
         """Read the raw clocks, trusted or not."""
@@ -101,6 +104,8 @@ class VerifiedWallClock:
         self._believed = reading
 
     def wall_ms(self) -> int:
+        if self.is_alone:
+            return self._wall.wall_ms()
         if self._believed is None:
             return 0
         return int(self._believed.wall_ms + (self.steady_s() - self._believed.steady_s) * 1000)
@@ -209,6 +214,7 @@ class ClockSkewMonitor:
     def _judge(self, reading: Reading, offsets: list[int]) -> None:
         """Trust or reject ``reading``, given its offsets from the peers."""
         judges = self._judges()
+        self._wall.is_alone = set(judges) == {self._rpc.node_id}
         heard = len(offsets) + (self._rpc.node_id in judges)
         if 2 * heard <= len(judges) or reading.steady_s < self._judged:
             return

@@ -103,6 +103,22 @@ async def test_a_server_without_peers_trusts_its_own_clock() -> None:
     assert node.wall.wall_ms() == node.real.wall_ms()
 
 
+async def test_a_server_without_peers_knows_the_time_as_soon_as_it_wakes() -> None:
+    (node,) = cluster(0)
+    node.real.offset_ms = 480 * MINUTE_MS
+    assert node.clock.time_of_day_ms() == node.real.wall_ms()
+    node.clock.merge(own_proposal := node.clock.beyond(0, 1))
+    assert node.clock.latest == own_proposal
+
+
+async def test_a_server_that_gains_peers_no_longer_follows_a_jump() -> None:
+    (node,) = cluster(0)
+    node.watch._judges = lambda: ["n0", "n1", "n2"]
+    await node.look()
+    node.real.offset_ms = MINUTE_MS
+    assert node.wall.wall_ms() == 1_000_000
+
+
 async def test_a_clock_that_starts_far_ahead_issues_no_timestamp_and_is_reported() -> None:
     wrong, *others = cluster(MINUTE_MS, 0, 0)
     for node in (wrong, *others):
