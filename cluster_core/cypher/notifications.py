@@ -350,12 +350,8 @@ _ABSENCE: Final = {
 }
 
 
-def never_expiring(key: str, types: str) -> Notification:
-    """Build the warning about an expiry policy on values that are not instants."""
-    description = (
-        f"Some values of `{key}` are {types}, which never expire. "
-        "Store zoned datetimes, or milliseconds since 1970."
-    )
+def never_expiring(description: str) -> Notification:
+    """Build the warning about an expiry policy on values that are not times."""
     return replace(NO_EXPIRY_POLICY, description=description)
 
 

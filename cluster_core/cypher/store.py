@@ -145,6 +145,7 @@ class Index(NamedTuple):
     usage: IndexUse | None = None
     """Set only by :meth:`Schema.with_reads`."""
     expires_after_ms: int | None = None
+    expires_zoneless: bool = False
 
     @classmethod
     def of(cls, definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
@@ -161,6 +162,7 @@ class Index(NamedTuple):
             id=definition.id,
             search=definition.search,
             expires_after_ms=definition.expires_after_ms,
+            expires_zoneless=definition.expires_zoneless,
         )
 
     @property

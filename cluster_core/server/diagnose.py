@@ -247,6 +247,9 @@ class Diagnostics:
                 status for status in node.databases.expiry_statuses() if status.warning
             ],
             load=self._load(),
+            incomplete_expiries=[
+                status for status in node.databases.expiry_statuses() if status.never_due
+            ],
         )
 
     def _load(self) -> Load:

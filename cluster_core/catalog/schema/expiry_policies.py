@@ -18,6 +18,7 @@ from cluster_core.catalog.schema.indexes import APPLIED_POLL_S, IndexTable
 from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import NodeId
+from cluster_core.common.versioning.versions import V0_10_ZONELESS_EXPIRY
 from cluster_core.errors import NotFound
 from cluster_core.graph.indexes.definitions import (
     ExpiryMs,
@@ -42,6 +43,7 @@ _APPLIED_WAIT_S: Final = 0.5
 class _Change(msgspec.Struct, array_like=True, frozen=True):
     index: int
     after_ms: ExpiryMs | None
+    zoneless: bool = False
 
 
 _CHANGE: Final = Method("expiry.change", _Change, IndexDefinition)
@@ -63,7 +65,8 @@ class ExpiryPolicies:
 
     async def change(self, index: int, after_ms: int | None, deadline: float) -> None:
         """Set the policy of a ready index, or remove it with None. Raises NotFound."""
-        changed = await self._meta.ask(_CHANGE, _Change(index, after_ms), deadline)
+        zoneless = after_ms is not None and self._router.cluster_version() >= V0_10_ZONELESS_EXPIRY
+        changed = await self._meta.ask(_CHANGE, _Change(index, after_ms, zoneless), deadline)
         until = within(_APPLIED_WAIT_S)
         while self._indexes.cache().by_id.get(index) != changed and now() < until:  # noqa: ASYNC110
             await asyncio.sleep(APPLIED_POLL_S)
@@ -84,16 +87,21 @@ class ExpiryPolicies:
             await confirm(replica)
             raise NotFound("the index was dropped")
         draft = self._meta.draft(replica)
-        draft.amend(index := replace(index, expires_after_ms=change.after_ms))
+        index = replace(index, expires_after_ms=change.after_ms, expires_zoneless=change.zoneless)
+        draft.amend(index)
         await self._meta.propose(replica, draft)
         policy = "removed" if change.after_ms is None else f"{change.after_ms} ms"
         log.info("the expiry policy of %r in %s is %s", name_of(index), self._name, policy)
         return index
 
 
-def policies_of(indexes: Iterable[IndexDefinition]) -> dict[object, int | None]:
-    """Return the durations by a key that is the same in every cluster."""
-    return {target_of(index): index.expires_after_ms for index in indexes if has_expiry(index)}
+def policies_of(indexes: Iterable[IndexDefinition]) -> dict[object, tuple[int | None, bool]]:
+    """Return the policies by a key that is the same in every cluster."""
+    return {target_of(index): _policy_of(index) for index in indexes if has_expiry(index)}
+
+
+def _policy_of(index: IndexDefinition) -> tuple[int | None, bool]:
+    return index.expires_after_ms, index.expires_zoneless
 
 
 def set_policies_in(
@@ -102,6 +110,6 @@ def set_policies_in(
     """Give the ready indexes the policies of their equivalents in ``models``, and no others."""
     policies = policies_of(models)
     for index in list(evaluation.definitions.values()):
-        after_ms = policies.get(target_of(index))
-        if index.state is IndexState.READY and index.expires_after_ms != after_ms:
-            draft.amend(replace(index, expires_after_ms=after_ms))
+        after_ms, zoneless = policies.get(target_of(index), (None, False))
+        if index.state is IndexState.READY and _policy_of(index) != (after_ms, zoneless):
+            draft.amend(replace(index, expires_after_ms=after_ms, expires_zoneless=zoneless))

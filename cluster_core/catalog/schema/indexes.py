@@ -35,6 +35,7 @@ from cluster_core.graph.indexes.definitions import (
     name_of,
     properties_of,
     target_of,
+    without_expiry,
 )
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import Problem, invalid
@@ -459,12 +460,11 @@ def declare_in(
         return ()
     declared = tuple(
         msgspec.structs.replace(
-            one,
+            without_expiry(one),
             id=index,
             state=IndexState.BUILDING,
             since=draft.timestamp,
             bulk_claims=False,
-            expires_after_ms=None,
         )
         for index, one in enumerate(new, _next_id(draft, evaluation, len(new)))
     )

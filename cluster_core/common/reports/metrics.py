@@ -126,6 +126,8 @@ class ExpiryStatus(msgspec.Struct, array_like=True):
     error: str | None = None
     warning: str | None = None
     """Set while numbers are spared as probable seconds. It quotes no data."""
+    never_due: str | None = None
+    """Set while some values have a type that the policy does not cover. It quotes no data."""
 
 
 @dataclass(slots=True)

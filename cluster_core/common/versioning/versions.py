@@ -17,3 +17,6 @@ member list of an older cluster still has a lower version."""
 
 V0_10_COMMAND_BATCHES: Final = 14
 """The schema or administration commands of a transaction commit together."""
+
+V0_10_ZONELESS_EXPIRY: Final = 14
+"""An index definition may say that its expiry policy covers dates and local datetimes."""

@@ -1,6 +1,5 @@
 """``kotoba.expiry``: sets, removes and lists the expiry policies of a database."""
 
-from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
@@ -10,22 +9,19 @@ from cluster_core.cypher.notifications import never_expiring
 from cluster_core.cypher.procedures.arguments import option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.schema.expiry import DueElements, epoch_ms, instant
+from cluster_core.cypher.schema.expiry import (
+    DueElements,
+    ValueRange,
+    epoch_ms,
+    instant,
+    never_due_warning,
+)
 from cluster_core.cypher.store import Index
 from cluster_core.cypher.values import Datum, Kind
-from cluster_core.errors import TooLarge
 from cluster_core.graph.indexes.definitions import EXPIRY_MS_MAX
-from cluster_core.graph.model.temporal.types import DAY_NS, Date, DateTime, Duration, LocalDateTime
+from cluster_core.graph.model.temporal.types import DAY_NS, Duration
 
 __all__ = ["TABLE"]
-
-_YEAR_10000_DAY: Final = 2_932_897
-_NEVER_DUE: Final[dict[str, Datum]] = {
-    "strings": "\U0010ffff",
-    "dates": Date(_YEAR_10000_DAY),
-    "local datetimes": LocalDateTime(_YEAR_10000_DAY, 0),
-}
-"""An upper bound for each type that is easily mistaken for an instant."""
 
 
 async def _index_to_change(call: Invocation, name: Datum) -> Index:
@@ -52,13 +48,20 @@ def _duration(milliseconds: int) -> Duration:
     return Duration(days=days, nanos=nanos)
 
 
-async def _require_nothing_due(call: Invocation, due: DueElements) -> None:
+def _widened_cutoffs(index: Index, due: DueElements, now_ms: int) -> list[Datum]:
+    """Return the cutoffs of the types of which ``due`` deletes more than the index's policy."""
+    if index.expires_after_ms is None or due.after_ms < index.expires_after_ms:
+        return [*due.cutoffs(now_ms), *due.zoneless_cutoffs(now_ms)]
+    return [] if index.expires_zoneless else [*due.zoneless_cutoffs(now_ms)]
+
+
+async def _require_nothing_due(call: Invocation, due: DueElements, cutoffs: list[Datum]) -> None:
     program = await call.prepare(due.search(1))
-    for cutoff in due.cutoffs(call.functions.now_ms):
+    for cutoff in cutoffs:
         table = await call.run(program, call.store, {"cutoff": cutoff}, stream=False)
         for value, *_ in table.rows:
             example = f"one has `{due.key}` = {value}"
-            if not isinstance(value, DateTime):
+            if isinstance(value, int | float):
                 date = instant(epoch_ms(value))
                 example += f", which is {date}, since a number counts milliseconds, not seconds"
             raise argument_error(
@@ -68,14 +71,13 @@ async def _require_nothing_due(call: Invocation, due: DueElements) -> None:
 
 
 async def _warn_of_other_types(call: Invocation, due: DueElements) -> None:
-    """Seek one value in each type's range of the index. Those ranges are normally empty."""
     program = await call.prepare(due.sample())
-    for types, bound in _NEVER_DUE.items():
-        with suppress(TooLarge):  # The range has more entries than a statement may read.
-            if not (await call.run(program, call.store, {"cutoff": bound}, stream=False)).rows:
-                continue
-        call.store.warn(never_expiring(due.key, types))
-        return
+
+    async def has_any(values: ValueRange) -> bool:
+        return bool((await call.run(program, call.store, values._asdict(), stream=False)).rows)
+
+    if types := await due.type_never_due(has_any):
+        call.store.warn(never_expiring(never_due_warning(due.key, types)))
 
 
 async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Records:
@@ -87,14 +89,14 @@ async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Re
         raise argument_error(f"expiry needs a range index on one property, which `{name}` is not")
     if index.state != "ready":
         raise argument_error(f"the index `{name}` is not online yet: CALL db.awaitIndexes() first")
-    deletes_more = index.expires_after_ms is None or after_ms < index.expires_after_ms
-    if deletes_more and call.store.has_changes():
+    due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
+    widened = _widened_cutoffs(index, due, call.functions.now_ms)
+    if widened and call.store.has_changes():
         raise argument_error(
             "a policy acts at once, on the committed values: commit this transaction's writes first"
         )
-    due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
-    if not option(config, "deleteExisting", Kind.BOOLEAN, False) and deletes_more:
-        await _require_nothing_due(call, due)
+    if not option(config, "deleteExisting", Kind.BOOLEAN, False):
+        await _require_nothing_due(call, due, widened)
     await _warn_of_other_types(call, due)
     await call.store.set_expiry(index, after_ms)
     return []
@@ -114,7 +116,8 @@ async def _list(call: Invocation) -> Records:
         status = statuses.get(index.id) or ExpiryStatus()
         last_run = None if status.last_run_ms is None else instant(status.last_run_ms)
         after, overdue = _duration(index.expires_after_ms or 0), _duration(status.overdue_ms)
-        progress = [last_run, status.deleted, status.error, overdue, status.warning]
+        warning = status.never_due or status.warning
+        progress = [last_run, status.deleted, status.error, overdue, warning]
         records.append([index.name, after, *progress])
     return records
 

@@ -70,6 +70,7 @@ __all__ = [
     "properties_of",
     "target_of",
     "value_key",
+    "without_expiry",
 ]
 
 PRESENT: Final = b"\1"
@@ -144,6 +145,10 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """In a partition, a DROPPING unique index that refuses lookups but that writes still obey."""
     expires_after_ms: ExpiryMs | None = None
     """The expiry policy (``catalog/schema/expiry_policies.py``). Only the meta group's counts."""
+    expires_zoneless: bool = False
+    """True if the policy covers dates and local datetimes. One set before cluster version 14 does
+    not, since an upgrade must not begin to delete data.
+    """
 
 
 _BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
@@ -158,18 +163,24 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 def encode_definition(index: IndexDefinition) -> bytes:
     """Encode a definition, without the fields from ``kind`` on if they all have their defaults.
 
-    Without a policy, the last field is left out too. Peers and stored backups compare hashes of
+    The unused fields of a policy are left out too. Peers and stored backups compare hashes of
     these bytes, so they must not change.
     """
     fields = msgspec.structs.astuple(index)
     is_basic = fields[_BASIC_FIELDS:] == _DEFAULTS[_BASIC_FIELDS:]
     if index.expires_after_ms is None:
+        fields = fields[:-2]
+    elif not index.expires_zoneless:
         fields = fields[:-1]
     return _encode(fields[:_BASIC_FIELDS] if is_basic else fields)
 
 
 def has_expiry(index: IndexDefinition) -> bool:
     return index.expires_after_ms is not None and index.state is IndexState.READY
+
+
+def without_expiry(index: IndexDefinition) -> IndexDefinition:
+    return msgspec.structs.replace(index, expires_after_ms=None, expires_zoneless=False)
 
 
 def has_node_keys(index: IndexDefinition) -> bool:

@@ -25,6 +25,7 @@ from cluster_core.graph.indexes.definitions import (
     decode_definition,
     encode_definition,
     target_of,
+    without_expiry,
 )
 from cluster_core.replication.replica import APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE
 from cluster_core.storage import keys
@@ -117,4 +118,4 @@ def _indexes(
             yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)
         stays = is_wanted and not one.unique
         state = IndexState.BUILDING if stays else IndexState.DROPPING
-        yield msgspec.structs.replace(one, state=state, still_enforced=False, expires_after_ms=None)
+        yield msgspec.structs.replace(without_expiry(one), state=state, still_enforced=False)

@@ -7,7 +7,7 @@ from cluster_core.common.types import NodeId, name_of
 from cluster_core.server.diagnostics.facts import Code, Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 
-__all__ = ["expiry_behind", "expiry_in_seconds"]
+__all__ = ["expiry_behind", "expiry_in_seconds", "expiry_incomplete"]
 
 
 def expiry_behind(facts: Facts) -> Iterator[Issue]:
@@ -23,10 +23,18 @@ def expiry_behind(facts: Facts) -> Iterator[Issue]:
 
 def expiry_in_seconds(facts: Facts) -> Iterator[Issue]:
     problem = "spares numbers before 1973, which look like seconds"
-    action = "Store milliseconds or zoned datetimes, and multiply those numbers by 1000"
+    action = "Store milliseconds or datetimes, and multiply those numbers by 1000"
     for server, report in sorted(facts.reports.items()):
         for policy in report.sparing_expiries:
             yield from _if_visible(facts, server, policy, "expiry_in_seconds", problem, action)
+
+
+def expiry_incomplete(facts: Facts) -> Iterator[Issue]:
+    problem = "never deletes some elements, because of the type of their values"
+    action = "Follow the warning, which this shows"
+    for server, report in sorted(facts.reports.items()):
+        for policy in report.incomplete_expiries:
+            yield from _if_visible(facts, server, policy, "expiry_incomplete", problem, action)
 
 
 def _if_visible(

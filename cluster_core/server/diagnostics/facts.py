@@ -69,6 +69,7 @@ Code = Literal[
     "index_missing",
     "expiry_behind",
     "expiry_in_seconds",
+    "expiry_incomplete",
     "restore_waits",
     "restoring",
     "restore_unprotected",
@@ -184,6 +185,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     sparing_expiries: list[ExpiryStatus] = []
     load: Load = Load(0.0, None, None, None, 0, StatementTotals(0, {}))
     """Every server sends it. It has a default because the fields before it do."""
+    incomplete_expiries: list[ExpiryStatus] = []
 
 
 class PartitionFacts(NamedTuple):

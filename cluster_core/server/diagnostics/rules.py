@@ -57,6 +57,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     replicas.index_conflicted,
     expiry.expiry_behind,
     expiry.expiry_in_seconds,
+    expiry.expiry_incomplete,
     backups.restore,
     backups.restore_unprotected,
     standby.standby_state,

@@ -427,6 +427,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "expiry_in_seconds", "the expiry policy carts of database shop spares")],
     ),
     (
+        with_report("node1", incomplete_expiries=[ExpiryStatus("shop", "carts", never_due="text")]),
+        [("warning", "expiry_incomplete", "the expiry policy carts of database shop never")],
+    ),
+    (
         replace(
             WELL,
             reports={

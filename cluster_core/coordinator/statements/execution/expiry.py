@@ -34,7 +34,13 @@ from cluster_core.coordinator.statements.execution.retry import (
 )
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads.statistics import Sample
-from cluster_core.cypher.schema.expiry import BATCH_MAX, DueElements, ValueRange, intended_ms
+from cluster_core.cypher.schema.expiry import (
+    BATCH_MAX,
+    DueElements,
+    ValueRange,
+    intended_ms,
+    never_due_warning,
+)
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.store import GraphStatistics, Of
 from cluster_core.cypher.values import Datum, Element
@@ -60,7 +66,7 @@ BEHIND_S: Final = 300
 """A policy is behind if its sweep has lasted this long, and an element is as much overdue."""
 _SPARED: Final = (
     "some numbers lie before 1973 and look like seconds, so they are spared until they are due as "
-    "seconds too; store milliseconds or zoned datetimes"
+    "seconds too; store milliseconds or datetimes"
 )
 
 
@@ -121,7 +127,9 @@ class _Sweep:
     def due(self) -> DueElements:
         index, after_ms = self.index, self.index.expires_after_ms
         assert after_ms is not None
-        return DueElements(index.label, index.property, index.for_relationships, after_ms)
+        return DueElements(
+            index.label, index.property, index.for_relationships, after_ms, index.expires_zoneless
+        )
 
 
 class Sweeper:
@@ -182,11 +190,21 @@ class Sweeper:
         return has_more and len(sweep.skipped) < SKIPPED_MAX
 
     async def _check_spared(self, sweep: _Sweep, now_ms: int) -> None:
-        status, values = sweep.status, sweep.due.spared(now_ms)
-        sample = await self._run(sweep, sweep.due.within(values).sample(), values._asdict())
-        if sample.rows and not status.warning:
-            log.warning("expiry of %r in %s: %s", status.name, status.database, _SPARED)
-        status.warning = _SPARED if sample.rows else None
+        """Report the values that are kept although they may be meant to expire."""
+        status, due = sweep.status, sweep.due
+
+        async def has_any(values: ValueRange) -> bool:
+            return bool(
+                (await self._run(sweep, due.within(values).sample(), values._asdict())).rows
+            )
+
+        before = status.warning, status.never_due
+        status.warning = _SPARED if await has_any(due.spared(now_ms)) else None
+        types = await due.type_never_due(has_any)
+        status.never_due = types and never_due_warning(due.key, types)
+        for warning in (status.warning, status.never_due):
+            if warning and warning not in before:
+                log.warning("expiry of %r in %s: %s", status.name, status.database, warning)
         sweep.has_checked_spared = True
 
     async def _delete_pages(self, sweep: _Sweep, now_ms: int) -> bool:

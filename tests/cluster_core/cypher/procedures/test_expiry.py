@@ -46,6 +46,8 @@ async def test_a_due_value_is_refused_and_shown_as_a_date(run):
         "1800000000.5": "1970-01-21T20:00",
         "-1.0 / 0": "0001-01-01",
         "datetime('2001-02-03T04:05+01:00')": "2001-02-03T04:05",
+        "localdatetime('2002-02-03T04:05')": r"2002-02-03T04:05\. To",
+        "date('2003-02-03')": r"2003-02-03\. To",
     }.items():
         await run(f"MERGE (n:TTL) SET n.ttl = {value}")
         with pytest.raises(CypherError, match=f"{date}.*deleteExisting"):
@@ -105,17 +107,13 @@ async def test_apoc_marks_a_node_and_warns_without_a_policy(run):
 async def test_a_value_that_never_expires_causes_a_warning(run, pattern):
     await run(f"CREATE INDEX events FOR {pattern} ON (e.at)")
     await run("CALL db.awaitIndexes()")
-    await run(f"UNWIND [timestamp(), datetime()] AS at CREATE {pattern} SET e.at = at")
+    times = "[timestamp(), datetime(), localdatetime(), date()]"
+    await run(f"UNWIND {times} AS at CREATE {pattern} SET e.at = at")
     command = expiry_command("events", "P1D")
     assert not (await run(command)).notifications
-    for value, types in {
-        "localdatetime()": "local datetimes",
-        "date('9999-12-31')": "dates",
-        "toString(datetime())": "strings",
-    }.items():
-        await run(f"CREATE {pattern} SET e.at = {value}")
-        (warning,) = (await run(command)).notifications
-        assert f"`at` are {types}, which never expire" in warning.description
+    await run(f"CREATE {pattern} SET e.at = toString(datetime())")
+    (warning,) = (await run(command)).notifications
+    assert "`at` are strings, which never expire" in warning.description
 
 
 async def test_the_search_for_such_values_does_not_fail_on_a_large_index():
@@ -124,7 +122,7 @@ async def test_the_search_for_such_values_does_not_fail_on_a_large_index():
         run = server.execute_cypher
         await run("CREATE INDEX events FOR ()-[e:EVENT]->() ON (e.at)")
         await run("CALL db.awaitIndexes()")
-        await run("UNWIND range(1, 200) AS i CREATE ()-[:EVENT {at: date()}]->()")
+        await run("UNWIND range(1, 200) AS i CREATE ()-[:EVENT {at: toString(date())}]->()")
         (warning,) = (await run(expiry_command("events", "P1D"))).notifications
-        assert "are dates" in warning.description
+        assert "are strings" in warning.description
         assert (await run(LIST)).rows == [["events", "P1D"]]

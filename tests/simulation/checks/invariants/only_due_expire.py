@@ -10,7 +10,7 @@ from typing import Final
 
 from cluster_core.graph.model.blocks import decode_block
 from cluster_core.graph.model.records import record_block
-from cluster_core.graph.model.temporal.types import DateTime
+from cluster_core.graph.model.temporal.types import Date, DateTime, LocalDateTime
 from cluster_core.storage import keys
 from tests.simulation.checks.invariants.view import ReplicaView, Views
 from tests.simulation.harness.clock import SimClock
@@ -19,7 +19,8 @@ from tests.simulation.harness.world import World
 __all__ = ["OnlyDueExpire"]
 
 _INTERVAL_S: Final = 0.1
-_YEAR_1973_MS: Final = (3 * 365 + 1) * 86_400_000
+_DAY_MS: Final = 86_400_000
+_YEAR_1973_MS: Final = (3 * 365 + 1) * _DAY_MS
 
 
 class OnlyDueExpire:
@@ -56,6 +57,10 @@ class OnlyDueExpire:
         after_ms = min(self.after_ms.get(label, inf) for label in labels)
         seen = content["properties"].get("seen")
         seen_ms = seen.epoch_ns / 1e6 if isinstance(seen, DateTime) else seen
+        if isinstance(seen, LocalDateTime):  # in the zone UTC-12
+            seen_ms = (seen.days + 0.5) * _DAY_MS + seen.nanos / 1e6
+        if isinstance(seen, Date):
+            seen_ms = (seen.days + 1.5) * _DAY_MS
         if type(seen) in (int, float) and seen < _YEAR_1973_MS:
             seen_ms = max(seen, seen * 1000)
         is_due = type(seen_ms) in (int, float) and (

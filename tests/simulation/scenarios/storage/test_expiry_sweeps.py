@@ -2,11 +2,15 @@
 
 import asyncio
 from dataclasses import replace
+from math import inf
+from unittest.mock import patch
 
 import pytest
 
+from cluster_core.catalog.schema import expiry_policies
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.statements.execution import expiry
+from cluster_core.cypher.errors import CypherError
 from cluster_core.storage import keys
 from cluster_core.storage.dead_spans import SkippingScan
 from tests.simulation.checks.invariants.view import Views
@@ -32,6 +36,12 @@ def play_sweeps(scenario, label="Session", **limits):
     replication = replace(CONFIG.replication, history_retention_ms=10_000)
     config = replace(CONFIG, limits=replace(CONFIG.limits, **limits), replication=replication)
     play(0, with_sessions, nodes=1, config=config)
+
+
+async def warnings(sessions, server):
+    ((warning,),) = await sessions.run("CALL kotoba.expiry.list() YIELD warning")
+    codes = [issue.code for issue in await server.ask(KotobaCluster.issues)]
+    return bool(warning), [code for code in codes if code.startswith("expiry")]
 
 
 async def expiry_issues(server):
@@ -72,11 +82,6 @@ def test_a_sweep_with_nothing_due_reads_no_entry(monkeypatch, label):
 
 @LABELS
 def test_seconds_are_spared_until_due_and_hold_up_nothing(monkeypatch, caplog, label):
-    async def warnings(sessions, server):
-        ((warning,),) = await sessions.run("CALL kotoba.expiry.list() YIELD warning")
-        codes = [issue.code for issue in await server.ask(KotobaCluster.issues)]
-        return bool(warning), [code for code in codes if code.startswith("expiry")]
-
     async def scenario(sessions, server):
         await sessions.expire_after(HOUR_MS)
         await sessions.run(
@@ -102,13 +107,50 @@ def test_seconds_are_spared_until_due_and_hold_up_nothing(monkeypatch, caplog, l
 def test_other_types_and_a_namesake_relationship_never_expire():
     async def scenario(sessions, server):
         await sessions.run(
-            "UNWIND ['1', date('2001'), localdatetime('2001'), [1], true, 0.0 / 0, null] AS seen "
+            "UNWIND ['1', localtime('01:00'), duration('P1D'), [1], true, 0.0 / 0, null] AS seen "
             "CREATE (:Session {id: 0, seen: seen})-[:Session {seen: 1}]->()"
         )
         await sessions.run("UNWIND [1.5, -1.0 / 0] AS seen CREATE (:Session {seen: seen})")
         await sessions.expire_after(0)
         await sessions.require(*[0] * 7)
         assert await sessions.run("MATCH ()-[r]->() RETURN count(r)") == [[7]]
+        assert await warnings(sessions, server) == (True, ["expiry_incomplete"])
+
+    play_sweeps(scenario)
+
+
+@LABELS
+def test_a_time_without_a_zone_expires_once_it_is_due_in_every_zone(label):
+    async def scenario(sessions, server):
+        await sessions.expire_after(HOUR_MS)
+        await sessions.run(
+            "WITH localdatetime() - duration('PT13H') AS cutoff "
+            "WITH [cutoff - duration('PT1S'), date(cutoff) - duration('P1D'), "
+            "cutoff + duration('PT1M'), date(cutoff)] AS times "
+            f"UNWIND range(0, 3) AS id CREATE {sessions.pattern} SET e.id = id, e.seen = times[id]"
+        )
+        await sessions.require(2, 3)
+        assert await warnings(sessions, server) == (False, [])
+
+    play_sweeps(scenario, label)
+
+
+def test_an_older_policy_only_reports_times_without_a_zone_until_it_is_set_again():
+    async def scenario(sessions, server):
+        with patch.object(expiry_policies, "V0_10_ZONELESS_EXPIRY", inf):
+            await sessions.expire_after(HOUR_MS)
+        await sessions.add(0, 1)
+        await sessions.run(
+            "UNWIND [date('2001'), localdatetime('2001')] AS seen "
+            "CREATE (:Session {id: 2, seen: seen})"
+        )
+        await sessions.require(2, 2)
+        assert await warnings(sessions, server) == (True, ["expiry_incomplete"])
+        with pytest.raises(CypherError, match="already due"):
+            await sessions.run("CALL kotoba.expiry.set('Session', duration('PT1H'))")
+        await sessions.expire_after(HOUR_MS)
+        await sessions.require()
+        assert await warnings(sessions, server) == (False, [])
 
     play_sweeps(scenario)
 
