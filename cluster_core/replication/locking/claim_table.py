@@ -130,7 +130,7 @@ class Holder:
             self.changed.set_result(None)
 
     def holds_against(self, claim: Claim) -> bool:
-        return self.holds_back(claim) or any(map(claim.conflicts_with, (self.granted, self.kept)))
+        return self.holds_back(claim) or any(map(claim.waits_for, (self.granted, self.kept)))
 
     def holds_back(self, claim: Claim) -> bool:
         return bool(self.held_back) and not self.held_back.isdisjoint(claim.writes)
@@ -341,7 +341,7 @@ class ClaimTable:
             suspects = dict.fromkeys(chain(lockers, self._reserving, *writers))
         for other in suspects:
             for claim in (other.kept, other.granted) if other is not holder else ():
-                if wanted.conflicts_with(claim):
+                if wanted.waits_for(claim):
                     yield other, claim
                     break
         for other in self._precision_locks:
@@ -352,7 +352,7 @@ class ClaimTable:
                 break
             ahead = other.wanted
             assert ahead is not None
-            if wanted.conflicts_with(ahead) and not holder.holds_against(ahead):
+            if wanted.waits_for(ahead) and not holder.holds_against(ahead):
                 yield other, ahead
 
     def _grant_next(self) -> None:

@@ -79,6 +79,10 @@ class Claim(msgspec.Struct, array_like=True):
     """As in a read set."""
     precision: PrecisionLock | None = None
     """It conflicts with no claim, and outlasts :meth:`narrow`."""
+    is_for_retry: bool = False
+    """True if the reservation was taken after a failed attempt, to protect the next one."""
+    targets: list[Image] = []
+    """The images of the latest request that matter only to such a reservation."""
 
     def __bool__(self) -> bool:
         return bool(
@@ -104,6 +108,8 @@ class Claim(msgspec.Struct, array_like=True):
         self.images = list(dict.fromkeys(self.images + other.images))
         self.changed = union(self.changed, other.changed)
         self.precision = other.precision or self.precision
+        self.targets = other.targets or self.targets
+        self.is_for_retry |= other.is_for_retry
         if other.is_reservation:
             self.reads |= other.reads
             self.classes = _merged(self.classes, other.classes)
@@ -114,6 +120,7 @@ class Claim(msgspec.Struct, array_like=True):
         """Drop the reservation, except for ``searches`` and the keys ``reads``."""
         self.predicates = searches if self.predicates or self.classes else []
         self.reads, self.classes = {key: None for key in reads if key in self.reads}, []
+        self.is_for_retry = False
 
     def beyond(self, held: Claim) -> Claim:
         """Return what ``held`` lacks. It is empty if that is only some of the footprint."""
@@ -149,6 +156,15 @@ class Claim(msgspec.Struct, array_like=True):
             or other._writes_into(self)
         )
 
+    def waits_for(self, other: Claim) -> bool:
+        """Return True if a request for this claim cannot pass ``other``, which is held or queued.
+
+        A retry would fail again if another transaction could lock what it is about to find.
+        """
+        return self.conflicts_with(other) or (
+            other.is_for_retry and self._changes_matches(self.targets, other)
+        )
+
     def _writes_into(self, other: Claim) -> bool:
         if self.writes and _intersect(self.writes, other.locks):
             return True
@@ -156,11 +172,14 @@ class Claim(msgspec.Struct, array_like=True):
             return False
         if self.writes and _intersect(self.writes, other.reads):
             return True
-        is_used = overlap(self.changed, other.usage)
         shared = self.locks and self.locks.keys() & other.reads.keys()
-        if shared and (is_used or not all(map(keys.is_entity, shared))):
+        if shared and (overlap(self.changed, other.usage) or not all(map(keys.is_entity, shared))):
             return True
-        for image in self.images:
+        return self._changes_matches(self.images, other)
+
+    def _changes_matches(self, images: list[Image], other: Claim) -> bool:
+        is_used = overlap(self.changed, other.usage)
+        for image in images:
             reads = other.classes + other.predicates if is_used or image.is_new else other.classes
             if any(map(image.may_match, reads)):
                 return True

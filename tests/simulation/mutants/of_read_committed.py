@@ -13,6 +13,7 @@ from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.graph.evaluation.read_set import ReadSetMatcher
 from cluster_core.replication.locking.claim_table import ClaimTable
+from cluster_core.replication.locking.claims import Claim
 from cluster_core.storage import keys
 from cluster_core.txn import atomic, participant
 from cluster_core.txn.claims import leader
@@ -136,6 +137,11 @@ def reserves_no_missed_search(patch):
 def keeps_an_abandoned_reservation(patch):
     """The searches that a statement has reserved for its next run stay so after its response."""
     patch.setattr(Claimant, "narrow", lambda *_: None)
+
+
+def locks_what_a_retry_has_reserved(patch):
+    """A statement's locks pass the reservation that another has taken after a failed run."""
+    patch.setattr(Claim, "waits_for", Claim.conflicts_with)
 
 
 # Lost locks.
@@ -335,6 +341,12 @@ MUTANTS = [
         "a reservation for another run ends with its statement",
         read_committed.insert_after_a_reserving_run,
         "outlives",
+    ),
+    _seen_by(
+        locks_what_a_retry_has_reserved,
+        "a reservation for another run holds back the locks of others",
+        read_committed.drain_a_queue,
+        "keeps losing",
     ),
     _seen_by(
         lets_a_new_end_be_deleted,

@@ -1,16 +1,18 @@
 """Schedules for read committed transactions: what their statements see, and whom they wait for."""
 
 import asyncio
+from collections import Counter
 from unittest.mock import patch
 
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.statements.execution.isolation.statement_locks import StatementLocks
 from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import DeleteNode
 from tests.simulation.clients.workload import History
 from tests.simulation.schedules.lock_waits import LOCK, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
-from tests.simulation.schedules.steps import at_rest, execute, hang_syncs, update
+from tests.simulation.schedules.steps import at_home, at_rest, execute, hang_syncs, update
 
 BOTH = "MATCH (x), (y) WHERE elementId(x) = $x AND elementId(y) = $y"
 LINK = f"{BOTH} CREATE (x)-[:LINK]->(y)"
@@ -20,6 +22,8 @@ TAGS = "MATCH (t:Tag) RETURN count(t)"
 JOBS = "UNWIND range(1, 3) AS id CREATE (:Job {id: id, free: true})"
 TAKE_JOB = """MATCH (j:Job {free: true}) WHERE j.id >= $first WITH j ORDER BY j.id LIMIT 1
     SET j.free = false RETURN j.id"""
+OLDEST = "MATCH (j:Job {free: true}) WITH j ORDER BY j.id LIMIT $items WITH j, j.id AS id"
+TAKE_OLDEST = f"{OLDEST} SET j.free = false RETURN id"
 
 
 def read_committed(node, **options):
@@ -141,6 +145,51 @@ async def insert_after_a_reserving_run(world):
     await insert
     await worker.commit()
     await at_rest(world, watch, History())
+
+
+async def drain_a_queue(world, statements=(TAKE_OLDEST,), items=2, *, is_indexed=False):
+    """Ten clients each take the oldest ``items`` twice. ``$ids`` has the previous rows' ids."""
+    await at_home(world)
+    nodes, reruns, after_failure = world.nodes, Counter(), StatementLocks.after_failure
+    if is_indexed:
+        await cypher(nodes[0], "CREATE INDEX FOR (j:Job) ON (j.free)")
+        await cypher(nodes[0], "CALL db.awaitIndexes()")
+    count = 20 * items * sum(text.startswith(OLDEST) for text in statements)
+    await cypher(nodes[0], "UNWIND range(1, $n) AS id CREATE (:Job {id: id, free: true})", n=count)
+    taken = []
+
+    async def counted(locks, *arguments):
+        reruns[locks] += 1
+        await after_failure(locks, *arguments)
+
+    async def work(number):
+        for _ in range(2):
+            worker, ids = read_committed(nodes[number % len(nodes)]), []
+            for text in statements:
+                ids = [job for (job,) in await worker.run(text, items=items, ids=ids)]
+                taken.extend(ids)
+                await asyncio.sleep(0.002)
+            await worker.commit()
+
+    with patch.object(StatementLocks, "after_failure", counted):
+        assert await asyncio.gather(*map(outcome_of, map(work, range(10)))) == [None] * 10
+    assert max(reruns.values()) <= 3, "a client keeps losing its items to others"
+    assert sorted(taken) == list(range(1, count + 1))
+    assert await cypher(nodes[0], "MATCH (j:Job {free: true}) RETURN count(j)") == [[0]]
+
+
+async def follow_many_holders_through_a_queue(world):
+    """Each of twelve rivals has one job before the worker begins, and they commit in order."""
+    await at_home(world)
+    await cypher(world.nodes[0], "UNWIND range(1, 13) AS id CREATE (:Job {id: id, free: true})")
+    rivals = [read_committed(world.nodes[job % 3]) for job in range(12)]
+    for job, rival in enumerate(rivals, 1):
+        await rival.run(TAKE_JOB, first=job)
+    taken = outcome_of(read_committed(world.nodes[0]).run(TAKE_JOB, first=1))
+    for rival in rivals:
+        taken = await waiting(taken, 0.1)
+        await rival.commit()
+    assert await taken == [[13]]
 
 
 async def delete_the_end_of_a_new_relationship(world):

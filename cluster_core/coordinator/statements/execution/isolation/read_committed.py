@@ -95,7 +95,8 @@ class ReadCommitted(Isolation):
         if not is_first:
             await self._advance(deadline)
         self.store.set_savepoint()
-        for _ in range(2 * ATTEMPTS_MAX):  # each loss of claims may cost one more
+        # Only the deadline bounds the runs: each earlier holder of a match may cost one.
+        while True:
             self.store.snapshot_reader.begin(deadline)
             result = await self._run_checked(statement, deadline)
             try:
@@ -107,9 +108,10 @@ class ReadCommitted(Isolation):
                 if result.rest is not None:
                     result.rest.close()
                 raise
+            if not self._context.router.may_try_again(deadline):
+                raise conflict(None, self.locks.loss)
             await self.locks.after_failure(self.store, deadline)
             await self.store.undo_statement(self.locks.floor)
-        raise conflict(None, self.locks.loss)
 
     async def _run_checked(self, statement: Statement, deadline: float) -> CypherResult:
         """After a loss of locks, a duplicate may be another's use of a key that this one had."""

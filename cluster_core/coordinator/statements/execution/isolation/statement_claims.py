@@ -12,7 +12,8 @@ Writes a relationship          The lists of its ends, as a footprint    The dele
 Creates what ``MERGE`` missed  A lock on the list, or else the search   A duplicate
 =============================  =======================================  ==========================
 
-It reserves nothing else that it has read, unless an earlier run has failed for that.
+It reserves nothing else that it has read, unless an earlier run has failed for that. Its locks wait
+for such a reservation of another statement, which would otherwise keep losing its matches.
 """
 
 from typing import Final
@@ -77,7 +78,8 @@ class StatementClaimBuilder(ClaimBuilder):
             names = {name for search in missed for name in search.ranges}
             self.merged = Claim(predicates=missed, usage=usage_of(labels, names))
         if extent is Extent.LOCKS:
-            # Other images would make it wait for reservations that it hardly ever meets.
+            # As images, the others would make it wait for reservations that it hardly ever meets.
+            claim.targets = [image for image in claim.images if not image.is_new]
             claim.images = new if missed else []
             if self.merged is not None:
                 claim.add(self.merged)

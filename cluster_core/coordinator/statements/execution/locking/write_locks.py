@@ -295,7 +295,7 @@ class WriteLocks:
         if self._claimant is not None and self.failures > 1:
             self._claimant.resend_all()
         claim = await self._build(store, extent)
-        claim.precision = self._unrefined_lock()
+        claim.precision, claim.is_for_retry = self._unrefined_lock(), extent > Extent.LOCKS
         await self._claim(store, claim, deadline, validates=False)
 
     def _do_locks_suffice(self, store: SnapshotStore) -> bool:
