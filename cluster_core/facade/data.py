@@ -3,18 +3,22 @@
 from collections.abc import Collection, Sequence
 from typing import Literal
 
+import msgspec
+
 from cluster_core.catalog.partition_count import require_count
 from cluster_core.common.types import (
     Consistency,
     Digest,
     Timestamp,
 )
+from cluster_core.common.versioning.versions import V0_10_ALIAS_CURSORS
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import (
     KotobaError,
 )
+from cluster_core.facade.alias_cursors import bound_cursor, unbound_cursor, with_unbound_cursor
 from cluster_core.facade.base import FacadeBase
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.requests.operations import (
@@ -142,7 +146,16 @@ class DataApi(FacadeBase):
     async def _clear(
         self, find: FindNodes | FindEdges, cursor: str | None, timeout_ms: int | None
     ) -> Cleared:
-        return await self._open.clearing.step(find, cursor, self._deadline(timeout_ms))
+        cursor = cursor and unbound_cursor(cursor, self._name)
+        step = await self._open.clearing.step(find, cursor, self._deadline(timeout_ms))
+        return self._with_bound_cursor(step)
+
+    def _with_bound_cursor[Page: (Cleared, QueryResult)](self, page: Page) -> Page:
+        if not self._through_alias or page.cursor is None:
+            return page
+        if self.node.router.cluster_version() < V0_10_ALIAS_CURSORS:
+            return page
+        return msgspec.structs.replace(page, cursor=bound_cursor(page.cursor, self._name))
 
     async def execute_query(
         self,
@@ -164,7 +177,8 @@ class DataApi(FacadeBase):
         statistics say which.
         """
         deadline = self._deadline(timeout_ms)
-        return await self.lifecycle.retry_read(
+        query = with_unbound_cursor(query, self._name)
+        result = await self.lifecycle.retry_read(
             deadline,
             lambda _: self._open.queries.run(
                 query,
@@ -176,6 +190,7 @@ class DataApi(FacadeBase):
                 through_alias=self._through_alias,
             ),
         )
+        return self._with_bound_cursor(result)
 
     def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool:
         """Try the point-read fast path: a strong read of one node without creating a task.
@@ -192,6 +207,7 @@ class DataApi(FacadeBase):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation:
         """Return the access path that :meth:`execute_query` would use for ``query``."""
+        query = with_unbound_cursor(query, self._name)
         return await self._open.queries.explain(query, as_of, self._deadline(None))
 
     def subscribe_events(

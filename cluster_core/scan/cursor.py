@@ -20,7 +20,7 @@ from cluster_core.errors import HistoryLost, InvalidRequest
 from cluster_core.graph.model.values import encode_message
 from cluster_core.scan.plan import FindEdges, FindNodes, Neighbours, Query
 
-__all__ = ["cursor_timestamp", "encode_cursor", "position_of"]
+__all__ = ["Paged", "cursor_timestamp", "encode_cursor", "position_of"]
 
 Paged = FindNodes | FindEdges | Neighbours
 

@@ -20,3 +20,6 @@ V0_10_COMMAND_BATCHES: Final = 14
 
 V0_10_ZONELESS_EXPIRY: Final = 14
 """An index definition may say that its expiry policy covers dates and local datetimes."""
+
+V0_10_ALIAS_CURSORS: Final = 14
+"""A cursor that is requested through an alias names its database."""

@@ -137,6 +137,29 @@ async def test_a_stale_read_sees_what_the_target_had_at_the_switch(admin, http):
         assert await read() == edition
 
 
+async def test_a_cursor_does_not_cross_a_switch(admin, http):
+    async def page(database, cursor=None):
+        query = {"kind": "find_nodes", "labels": ["Draft"], "limit": 1, "cursor": cursor}
+        return await http.post(f"/v1/databases/{database}/query", json={"query": query})
+
+    async def delete(database, **cursor):
+        parameters = {"label": "Draft", "limit": 1, **cursor}
+        return await http.delete(f"/v1/databases/{database}/nodes", params=parameters)
+
+    for name in ("blue", "green"):
+        await rows(admin, "UNWIND range(1, 5) AS i CREATE (:Draft)", name)
+    cursors = []
+    for step in (page, delete):
+        first = (await step("app")).json()["cursor"]
+        cursors.append((await step("app", cursor=first)).raise_for_status().json()["cursor"])
+    await rows(admin, SWITCH)
+    for step, cursor in zip((page, delete), cursors, strict=True):
+        assert (await step("app", cursor=cursor)).json()["code"] == "history_lost"
+        assert (await step("blue", cursor=cursor)).status_code == 200
+    for name, left in {"blue": 2, "green": 5}.items():
+        assert await rows(admin, "MATCH (n:Draft) DELETE n RETURN count(*)", name) == [[left]]
+
+
 async def test_json_routes_and_limited_keys_take_an_alias(admin, http):
     shown = (await http.get("/v1/databases/APP")).json()
     assert (shown["name"], shown["aliases"]) == ("blue", ["app"])
