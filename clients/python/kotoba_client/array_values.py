@@ -12,14 +12,13 @@ from decimal import Decimal
 from itertools import chain
 from math import isnan, nan
 from types import NoneType
-from typing import Any, Final
+from typing import Any, Final, Self
 from uuid import UUID
 
 from kotoba_client.extras import require
-from kotoba_client.remembered_types import notes_by_name, notes_on, notes_on_row
 from kotoba_client.temporal import Native, Temporal
 
-__all__ = ["Frame", "is_float_array", "named_values", "to_python", "without_nan"]
+__all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "to_python", "without_nan"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _NANOSECONDS: Final = {
@@ -34,6 +33,15 @@ _NANOSECONDS: Final = {
 }
 
 
+class StoredNaN(float):
+    """A NaN that is a value, in a pandas column of objects. Any other NaN there is a gap."""
+
+    __slots__ = ()
+
+    def __new__(cls, value: float = nan) -> Self:
+        return super().__new__(cls, value)
+
+
 def to_python(value: Any) -> Any:
     """Convert one of these libraries' values, and return any other value itself.
 
@@ -43,6 +51,8 @@ def to_python(value: Any) -> Any:
     """
     if isinstance(value, Decimal):
         return _from_decimal(value)
+    if isinstance(value, StoredNaN):
+        return nan
     if isinstance(value, UUID):
         return str(value)
     if _is(value, "numpy", "ndarray", "generic"):
@@ -57,8 +67,6 @@ def to_python(value: Any) -> Any:
     if _is_frame(value):
         frame = Frame(value)
         return list(frame.rows(0, len(frame)))
-    if _is(value, "pandas", "Series") and isinstance(value.name, str) and notes_by_name(value):
-        return Frame(value.to_frame()).column(value.name)
     return _column(value) if _is_column(value) else value
 
 
@@ -75,11 +83,7 @@ def named_values(values: Any) -> Mapping[str, Any]:
     if type(values) is dict:
         return values
     if _is(values, "pandas", "Series"):
-        notes = notes_on_row(values)
-        return {
-            name: notes[name].restore([value], [values.name])[0] if name in notes else value
-            for name, value in zip(values.index, _column(values), strict=True)
-        }
+        return dict(zip(values.index, _column(values), strict=True))
     return values or {}
 
 
@@ -101,8 +105,7 @@ def _is_nan(value: Any) -> bool:
 class Frame:
     """A DataFrame, an Arrow table or stream, or dicts, read as rows of Python values.
 
-    NaN counts as missing. The named levels of a pandas index count as columns. A frame from
-    ``to_pandas`` gives its original values (:mod:`kotoba_client.remembered_types`).
+    NaN counts as missing. The named levels of a pandas index count as columns.
     """
 
     def __init__(self, data: Any) -> None:
@@ -129,8 +132,6 @@ class Frame:
                 raise ValueError(f"{count} columns are named {name!r}")
         self._columns = {str(name): column for name, column in columns}
         self._length = len(data)
-        self._notes = notes_on(data) if _is(data, "pandas", "DataFrame") else {}
-        self._index = data.index if self._notes else ()
 
     def __len__(self) -> int:
         return self._length
@@ -140,7 +141,6 @@ class Frame:
         part = copy(self)
         part._columns = {name: _taken(column, positions) for name, column in self._columns.items()}
         part._length = len(positions)
-        part._index = _taken(self._index, positions) if self._notes else ()
         return part
 
     def column(self, name: str) -> list[Any]:
@@ -157,8 +157,7 @@ class Frame:
         return None
 
     def _slice(self, name: str, start: int, stop: int) -> list[Any]:
-        values, note = _column(self._columns[name][start:stop]), self._notes.get(name)
-        return values if note is None else note.restore(values, self._index[start:stop])
+        return _column(self._columns[name][start:stop])
 
     def columns(self, start: int, stop: int) -> dict[str, list[Any]]:
         """Return the values of the rows from ``start`` to ``stop``, by column."""
@@ -235,6 +234,8 @@ def _column(column: Any) -> list[Any]:
 def _cell(value: Any) -> Any:
     if type(value) in _PLAIN:
         return value
+    if type(value) is StoredNaN:
+        return nan
     if type(value) is not float and not is_float_array(value):
         value = to_python(value)
     return None if type(value) is float and isnan(value) else value

@@ -46,7 +46,7 @@ class Convertible:
         raise NotImplementedError
 
     def to_pandas(self, expand: bool = False) -> Any:
-        """Return a ``pandas.DataFrame``. Nodes, edges and paths stay objects."""
+        """Return a ``pandas.DataFrame``. Values that no dtype holds exactly stay objects."""
         return pandas_frame(_expanded(self._columns()) if expand else self._columns())
 
     to_df = to_pandas

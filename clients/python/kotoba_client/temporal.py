@@ -100,6 +100,15 @@ class Temporal:
         rest = int(below_microsecond[1].ljust(3, "0")) if below_microsecond else 0
         return elapsed // timedelta(microseconds=1) * 1000 + rest
 
+    def is_timedelta(self) -> bool:
+        """Return True for a duration that its length alone gives back: ``P1D``, not ``PT24H``.
+
+        Raises ValueError for a duration with months.
+        """
+        length = self.to_nanoseconds()
+        whole_days = abs(length) // (86_400 * _SECOND_NS)
+        return int(self._duration_fields()[0]) == (-whole_days if length < 0 else whole_days)
+
     def _duration_fields(self) -> tuple[str, ...]:
         match = re.fullmatch(_DURATION, self.text.removeprefix("-"))
         if match is None:

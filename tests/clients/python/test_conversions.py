@@ -94,7 +94,8 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
     [
         ([BIG], "int64", "Int64"),
         ([True], "bool", "boolean"),
-        ([1, 2.5, 2**60], "double", "float64"),
+        ([2.5], "double", "float64"),
+        ([1, 2.5, 2**60], "double", "object"),
         ([BIG, 2.5], "string", "object"),
         ([True, 1], "string", "object"),
         (["a"], "string", "str"),
@@ -105,7 +106,7 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
         ([{"a": 1}, {"b": [0.5]}], "struct<a: int64, b: list<item: double>>", "object"),
         ([{}], "string", "object"),
         ([Point(1, 2, 3)], "struct<srid: int64, x: double, y: double, z: double>", "object"),
-        ([Temporal("date", "0001-01-01")], "date32[day]", "datetime64[s]"),
+        ([Temporal("date", "0001-01-01")], "date32[day]", "object"),
         ([Temporal("date", "+10000-01-01")], "string", "object"),
         ([Temporal("localtime", "12:30")], "time64[us]", "object"),
         ([Temporal("time", "12:30Z")], "string", "object"),
@@ -115,10 +116,17 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
         (
             [BERLIN, Temporal("datetime", "2020-01-01T00:00+05:30")],
             "timestamp[ns, tz=UTC]",
-            "datetime64[ns, UTC]",
+            "object",
+        ),
+        (
+            [Temporal("datetime", "2020-01-01T00:00+05:30")],
+            "timestamp[us, tz=UTC]",
+            "datetime64[us, UTC+05:30]",
         ),
         ([BERLIN, Temporal("date", "2020-01-01")], "string", "object"),
-        ([Temporal("duration", "P1DT-0.5S")], "duration[us]", "timedelta64[us]"),
+        ([Temporal("duration", "P1DT0.5S")], "duration[us]", "timedelta64[us]"),
+        ([Temporal("duration", "P1DT-0.5S")], "duration[us]", "object"),
+        ([Temporal("duration", "PT24H")], "duration[us]", "object"),
         ([Temporal("duration", "P1M")], "string", "object"),
     ],
 )
@@ -143,9 +151,9 @@ def test_values_are_converted_exactly() -> None:
         "n": BIG,
         "at": pd.Timestamp("2021-10-31T01:30:00.000000001Z").tz_convert("Europe/Berlin"),
         "took": -pd.Timedelta(days=1, nanoseconds=1),
+        "day": date(1969, 12, 31),
     }
-    assert result.to_df().to_dict("records")[0] == {**exact, "day": pd.Timestamp("1969-12-31")}
-    assert result.to_arrow().to_pylist()[0] == {**exact, "day": date(1969, 12, 31)}
+    assert result.to_df().to_dict("records")[0] == result.to_arrow().to_pylist()[0] == exact
 
 
 def test_a_mixed_column_is_text_in_arrow_and_unchanged_in_pandas() -> None:

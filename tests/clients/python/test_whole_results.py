@@ -1,8 +1,7 @@
 """Tests results on their way out and back: whole, with their types, and with an error's line."""
 
-import io
 import pickle
-from datetime import date
+from datetime import date, timedelta
 
 import httpx
 import pandas as pd
@@ -121,16 +120,12 @@ def test_a_small_result_or_a_replayed_write_takes_one_request(respx_mock, bound)
     assert len(served(respx_mock, bound)[1]) == 1
 
 
-def through_parquet(frame):
-    return pd.read_parquet(io.BytesIO(frame.to_parquet()))
-
-
 EDITS = {
     "Unchanged": lambda frame: frame,
     "Extended": lambda frame: frame.assign(paid=True)[["paid", *frame.columns[::-1]]],
     "Sorted": lambda frame: pd.concat([frame[frame.id >= 2], frame[frame.id < 2]]),
     "Pickled": lambda frame: pickle.loads(pickle.dumps(frame)),
-    "Saved": through_parquet,
+    "Merged": lambda frame: frame.merge(frame[["id"]]),
 }
 
 
@@ -167,21 +162,21 @@ class TestRoundTrips:
             return db.cypher("RETURN $rows[0]", {"rows": changed}).value()
 
         assert db.cypher("RETURN $fixed", frame.iloc[0]).value().text.endswith("[Europe/Paris]")
-        assert first(frame.assign(due=frame.due + pd.Timedelta(days=1)))["due"].text == "2024-03-01"
-        row = first(frame.assign(due=frame.due + pd.Timedelta(hours=1)))
+        assert first(frame.assign(due=frame.due + timedelta(days=1)))["due"].text == "2024-03-01"
+        row = first(frame.assign(due=pd.to_datetime(frame.due)))
         assert (row["due"].kind, repr(row["new"])) == ("localdatetime", "1.0")
         assert row["fixed"].text.endswith("[Europe/Paris]")
 
     def test_a_computed_float_stays_a_float(self, db) -> None:
         frame = db.cypher("UNWIND [1, 2.5, 4] AS p RETURN p").to_pandas()
-        frame["p"] = frame.p * 2 + 2
+        frame["p"] = frame.p * 2.0 + 2
         assert repr(db.cypher("RETURN $p", {"p": frame.p}).value()) == "[4.0, 7.0, 10.0]"
 
     def test_a_date_key_finds_its_node_again(self, db) -> None:
         db.load_nodes(pd.DataFrame({"day": [date(2024, 1, 1)]}), "Day", key="day")
         frame = db.find_nodes("Day").to_pandas()[["day"]]
         assert db.load_nodes(frame, "Day", key="day").updated == 1
-        frame.attrs.clear()
+        frame["day"] = pd.to_datetime(frame.day)
         with pytest.warns(UserWarning, match="'day' has timestamps.*creates them again") as caught:
             db.load_nodes(frame, "Day", key="day")
         assert caught[0].filename == __file__
