@@ -16,9 +16,10 @@ from typing import Any, Final, Self
 from uuid import UUID
 
 from kotoba_client.extras import require
+from kotoba_client.foreign_types import from_driver_time, from_tuples, is_instance
 from kotoba_client.temporal import Native, Temporal
 
-__all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "to_python", "without_nan"]
+__all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _NANOSECONDS: Final = {
@@ -49,25 +50,27 @@ def to_python(value: Any) -> Any:
     of the result may need conversion in turn. Decimals and UUIDs, which data frames from SQL and
     Parquet hold, become numbers and strings.
     """
+    if isinstance(value, list | tuple):
+        return from_tuples(value)
     if isinstance(value, Decimal):
         return _from_decimal(value)
     if isinstance(value, StoredNaN):
         return nan
     if isinstance(value, UUID):
         return str(value)
-    if _is(value, "numpy", "ndarray", "generic"):
+    if is_instance(value, "numpy", "ndarray", "generic"):
         return _from_numpy(value)
     pandas = sys.modules.get("pandas")
     if pandas and (value is pandas.NA or value is pandas.NaT):
         return None
-    if _is(value, "pandas", "Timestamp", "Timedelta"):
+    if is_instance(value, "pandas", "Timestamp", "Timedelta"):
         return Temporal.of(value)
-    if _is(value, "pyarrow", "Scalar"):
+    if is_instance(value, "pyarrow", "Scalar"):
         return _from_arrow_scalar(value)
     if _is_frame(value):
         frame = Frame(value)
         return list(frame.rows(0, len(frame)))
-    return _column(value) if _is_column(value) else value
+    return _column(value) if _is_column(value) else from_driver_time(value)
 
 
 def is_float_array(value: Any) -> bool:
@@ -82,16 +85,16 @@ def named_values(values: Any) -> Mapping[str, Any]:
     """Return properties or parameters as a mapping. They may be None, or a row of a DataFrame."""
     if type(values) is dict:
         return values
-    if _is(values, "pandas", "Series"):
+    if is_instance(values, "pandas", "Series"):
         return dict(zip(values.index, _column(values), strict=True))
     return values or {}
 
 
-def without_nan(record: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Replace NaN, which is how pandas marks a missing value, by None."""
-    if not any(map(_is_nan, record.values())):
+def property_values(record: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the properties of an operation, with None for NaN, which is a gap in pandas."""
+    if _PLAIN.issuperset(map(type, record.values())):
         return record
-    return {name: None if _is_nan(value) else value for name, value in record.items()}
+    return {name: None if _is_nan(value) else from_tuples(value) for name, value in record.items()}
 
 
 def _is_nan(value: Any) -> bool:
@@ -99,7 +102,7 @@ def _is_nan(value: Any) -> bool:
         return False
     if isinstance(value, Decimal):
         return value.is_nan()
-    return (isinstance(value, float) or _is(value, "numpy", "floating")) and isnan(value)
+    return (isinstance(value, float) or is_instance(value, "numpy", "floating")) and isnan(value)
 
 
 class Frame:
@@ -113,13 +116,13 @@ class Frame:
         if isinstance(data, Frame):
             vars(self).update(vars(data))
             return
-        if _is(data, "pandas", "DataFrame"):
+        if is_instance(data, "pandas", "DataFrame"):
             if data.columns.nlevels > 1:
                 raise ValueError("the columns have several levels; give each column one name")
             levels = [name for name in data.index.names if name is not None and name not in data]
             columns = [(name, data.index.get_level_values(name).array) for name in levels]
             columns += [(name, series.array) for name, series in data.items()]
-        elif _is(data, "polars", "DataFrame"):
+        elif is_instance(data, "polars", "DataFrame"):
             columns = [(series.name, series) for series in data]
         elif _is_frame(data):
             columns = list(zip(data.column_names, data.columns, strict=True))
@@ -173,7 +176,7 @@ def _collected(data: Any) -> Any:
     """Return a frame as it is, a lazy one or a stream as a table, and dicts as a list."""
     if _is_frame(data) or isinstance(data, Frame):
         return data
-    if _is(data, "polars", "LazyFrame"):
+    if is_instance(data, "polars", "LazyFrame"):
         return data.collect()
     if hasattr(data, "__arrow_c_stream__"):
         return require("pyarrow", "arrow").RecordBatchReader.from_stream(data).read_all()
@@ -189,7 +192,7 @@ def _collected(data: Any) -> Any:
 
 
 def _taken(column: Any, positions: Sequence[int]) -> Any:
-    if _is(column, "polars", "Series"):
+    if is_instance(column, "polars", "Series"):
         return column.gather(positions)
     if not isinstance(column, list):
         with suppress(NotImplementedError):  # Arrow cannot, for views and run-end encodings
@@ -198,32 +201,27 @@ def _taken(column: Any, positions: Sequence[int]) -> Any:
     return [column[position] for position in positions]
 
 
-def _is(value: object, module: str, *classes: str) -> bool:
-    library = sys.modules.get(module)
-    return any(isinstance(value, getattr(library, name, ())) for name in classes)
-
-
 def _is_frame(value: object) -> bool:
     return (
-        _is(value, "pandas", "DataFrame")
-        or _is(value, "polars", "DataFrame")
-        or _is(value, "pyarrow", "Table", "RecordBatch")
+        is_instance(value, "pandas", "DataFrame")
+        or is_instance(value, "polars", "DataFrame")
+        or is_instance(value, "pyarrow", "Table", "RecordBatch")
     )
 
 
 def _is_column(value: object) -> bool:
     return (
-        _is(value, "pandas", "Series", "Index")
-        or _is(value, "pandas.api.extensions", "ExtensionArray")
-        or _is(value, "polars", "Series")
-        or _is(value, "pyarrow", "Array", "ChunkedArray")
+        is_instance(value, "pandas", "Series", "Index")
+        or is_instance(value, "pandas.api.extensions", "ExtensionArray")
+        or is_instance(value, "polars", "Series")
+        or is_instance(value, "pyarrow", "Array", "ChunkedArray")
     )
 
 
 def _column(column: Any) -> list[Any]:
-    if _is(column, "polars", "Series"):
+    if is_instance(column, "polars", "Series"):
         column = _from_polars(column)
-    if _is(column, "pyarrow", "Array", "ChunkedArray"):
+    if is_instance(column, "pyarrow", "Array", "ChunkedArray"):
         has_nanoseconds = "[ns" in str(column.type)  # at any depth
         column = map(_from_arrow_scalar, column) if has_nanoseconds else column.to_pylist()
     elif not isinstance(column, list):
@@ -257,16 +255,27 @@ def _from_decimal(value: Decimal) -> int | float | Decimal:
 
 
 def _from_polars(series: Any) -> Any:
-    """Return a list, or an Arrow array if ``to_list`` would drop nanoseconds."""
+    """Return a list, or an Arrow array for values that ``to_list`` would change.
+
+    It drops nanoseconds. It also computes local times by polars' own rules for the zone, and then
+    attaches Python's, which moves the instant wherever the two differ.
+    """
     described = str(series.dtype)
-    return series.to_arrow() if "'ns'" in described or "Time" in described else series.to_list()
+    if "'ns'" in described or "Time" in described:
+        return series.to_arrow()
+    if name := getattr(series.dtype, "time_zone", None):  # spares pyarrow
+        from zoneinfo import ZoneInfo  # imported lazily to keep CLI startup fast
+
+        zone, instants = ZoneInfo(name), series.dt.convert_time_zone("UTC").to_list()
+        return [instant and instant.astimezone(zone) for instant in instants]
+    return series.to_arrow() if "time_zone='" in described else series.to_list()
 
 
 def _from_numpy(value: Any) -> Any:
     kind = value.dtype.kind
     if value.ndim:
-        return list(value) if kind in "mMV" else value.tolist()
-    if _is(value, "numpy", "ndarray"):
+        return list(value) if kind in "mMV" else from_tuples(value.tolist())
+    if is_instance(value, "numpy", "ndarray"):
         return None if value is sys.modules["numpy"].ma.masked else to_python(value[()])
     if kind in "mM":
         return _from_numpy_time(value)
@@ -311,7 +320,7 @@ def _from_arrow_scalar(scalar: Any) -> Any:
     if isinstance(scalar, pa.StructScalar):
         return {name: _from_arrow_scalar(field) for name, field in scalar.items()}
     if getattr(scalar.type, "unit", None) != "ns":
-        return scalar.as_py()
+        return from_tuples(scalar.as_py())
     if isinstance(scalar, pa.DurationScalar):
         return Temporal.of_duration(scalar.value)
     is_time = isinstance(scalar, pa.Time64Scalar)

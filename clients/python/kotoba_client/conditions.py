@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 
+from kotoba_client.foreign_types import from_tuples
 from kotoba_client.values import Scalar, Value
 
 __all__ = ["Condition", "Where", "prop"]
@@ -43,7 +44,7 @@ class prop:  # noqa: N801 - reads as a function
         self._name = name
 
     def _is(self, op: str, value: Value) -> Condition:
-        return Condition({"property": self._name, "op": op, "value": value})
+        return Condition({"property": self._name, "op": op, "value": from_tuples(value)})
 
     def __eq__(self, value: Value) -> Condition:  # type: ignore[override]
         return self._is("eq", value)

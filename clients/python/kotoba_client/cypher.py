@@ -12,6 +12,7 @@ from msgspec.structs import asdict, force_setattr
 from kotoba_client.array_values import is_float_array, named_values, to_python
 from kotoba_client.conversions import Columns, Convertible, notation
 from kotoba_client.errors import Truncated
+from kotoba_client.foreign_types import from_tuples
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.paths import Path
 from kotoba_client.previews import Preview
@@ -173,6 +174,8 @@ def parameter_to_json(value: Any) -> Any:
         return value
     if isinstance(value, float) and not isfinite(value):
         return spell_non_finite(value)
+    if isinstance(value, tuple):
+        value = from_tuples(value)
     if isinstance(value, list | tuple):
         if {float}.issuperset(map(type, value)) and all(map(isfinite, value)):
             return list(value)

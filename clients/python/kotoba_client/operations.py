@@ -9,7 +9,8 @@ from typing import TypeAlias
 
 from msgspec import Struct, field
 
-from kotoba_client.array_values import named_values, without_nan
+from kotoba_client.array_values import named_values, property_values
+from kotoba_client.foreign_types import from_tuples
 from kotoba_client.values import Value
 
 __all__ = [
@@ -54,9 +55,11 @@ class Operation(Struct, omit_defaults=True, tag_field="op"):
         labels = getattr(self, "labels", None)
         if isinstance(labels, str):
             setattr(self, "labels", (labels,))  # noqa: B010 - not all of them have some
+        if isinstance(key := getattr(self, "key", None), Mapping):
+            setattr(self, "key", {name: from_tuples(value) for name, value in key.items()})  # noqa: B010
         for name in ("properties", "on_create"):
             if hasattr(self, name):
-                setattr(self, name, without_nan(named_values(getattr(self, name))))
+                setattr(self, name, property_values(named_values(getattr(self, name))))
 
 
 class CreateNode(Operation, tag="create_node"):

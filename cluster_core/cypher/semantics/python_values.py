@@ -17,6 +17,7 @@ from cluster_core.graph.model import spatial, temporal
 from cluster_core.graph.model import values as stored
 from cluster_core.graph.model.cid import parse_any_cid
 from kotoba_client.array_values import is_float_array, to_python
+from kotoba_client.foreign_types import from_tuples
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Native, Temporal
 from kotoba_client.values import Link, unsupported
@@ -40,6 +41,8 @@ def from_python(value: Any, fallback: Callable[[Any], Datum]) -> Datum:
         return str.__str__(value)
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
+    if isinstance(value, tuple):
+        value = from_tuples(value)
     if isinstance(value, Sequence | Set | ValuesView):
         return [from_python(item, fallback) for item in value]
     if (converted := to_python(value)) is not value:

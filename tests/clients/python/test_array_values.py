@@ -1,18 +1,22 @@
 """Tests the encoding of numpy, pandas, polars and Arrow values as properties and parameters."""
 
 import json
-from datetime import date, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from uuid import UUID
+from zoneinfo import available_timezones
 
+import neo4j.spatial
+import neo4j.time
 import numpy as np
 import pandas as pd
 import polars as pl
 import pyarrow as pa
 import pytest
+import pytz
 
 from cluster_core.graph.model import values
-from kotoba_client import CreateNode, Temporal
+from kotoba_client import CreateNode, Point, Temporal, prop
 from kotoba_client.array_values import Frame
 from kotoba_client.cypher import parameter_to_json, row_from_json
 from kotoba_client.values import to_json, value_from_json
@@ -80,6 +84,47 @@ def test_a_value_is_sent_as_its_python_equivalent(value, expected) -> None:
 )
 def test_times_keep_their_unit(value, text) -> None:
     assert stored(value).text == text
+
+
+INTERVALS = pa.array([(0, 2, 43_200 * 10**9), (-14, 1, -1)], pa.month_day_nano_interval())
+DURATIONS = [Temporal("duration", "P2DT12H"), Temporal("duration", "P-1Y-2M1DT-0.000000001S")]
+DRIVER_TIME = neo4j.time.DateTime(2021, 10, 31, 2, 30, 0, 1)
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (INTERVALS, DURATIONS),
+        (INTERVALS.to_pylist(), DURATIONS),
+        (INTERVALS[1], DURATIONS[1]),
+        (pd.Series(INTERVALS, dtype=pd.ArrowDtype(INTERVALS.type)), DURATIONS),
+        (neo4j.time.Duration(months=-14, days=1, nanoseconds=-1), DURATIONS[1]),
+        ((neo4j.time.Duration(hours=36),), [Temporal("duration", "PT36H")]),
+        (neo4j.spatial.WGS84Point((1, 2)), Point.wgs84(longitude=1, latitude=2)),
+        ([neo4j.spatial.CartesianPoint((1, 2, 3))], [Point(1, 2, 3)]),
+        ([DRIVER_TIME.date()], [Temporal("date", "2021-10-31")]),
+        (DRIVER_TIME.time(), Temporal("localtime", "02:30:00.000000001")),
+        (neo4j.time.Time(1, 2, 3, 0, pytz.FixedOffset(60)), Temporal("time", "01:02:03+01:00")),
+        (DRIVER_TIME, Temporal("localdatetime", "2021-10-31T02:30:00.000000001")),
+        (pytz.timezone("Europe/Berlin").localize(DRIVER_TIME), BERLIN),
+        (pytz.utc.localize(DRIVER_TIME), Temporal("datetime", "2021-10-31T02:30:00.000000001Z")),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_intervals_and_the_drivers_values_keep_their_types(value, expected) -> None:
+    (cell,) = Frame([{"x": value}]).column("x")
+    compared = value_from_json(json.loads(to_json((prop("x") == value).json))["value"])
+    assert [*map(stored, (value, cell, as_parameter(value), compared))] == [expected] * 4
+
+
+@pytest.mark.parametrize("nested", [False, True])
+def test_a_polars_datetime_keeps_its_instant_in_every_zone(nested) -> None:
+    instants = pl.Series([datetime(2027, month, 15, 19, tzinfo=UTC) for month in (1, 7)])
+    for zone in sorted(name for name in available_timezones() if name.startswith(("Af", "Am"))):
+        series = instants.dt.convert_time_zone(zone)
+        sent = stored(Frame(series.implode().to_frame("x")).column("x")[0] if nested else series)
+        assert [value.to_nanoseconds() for value in sent] == instants.dt.epoch("ns").to_list()
+        assert sent[0].text.endswith(f"[{zone}]")
 
 
 def test_a_negative_duration_converts_back_without_the_database() -> None:

@@ -5,6 +5,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
 import httpx
+import neo4j.time
 import numpy as np
 import pandas as pd
 import polars as pl
@@ -48,6 +49,8 @@ LITERALS = [
     (datetime(2020, 1, 2, tzinfo=UTC), "datetime('2020-01-02T00:00Z')"),
     (timedelta(hours=25), "duration('P1DT1H')"),
     ([Decimal("0.5"), {1}, Point(1, 2)], "[0.5, [1], point({x: 1, y: 2})]"),
+    ([neo4j.time.Duration(months=1, hours=25)], "[duration('P1MT25H')]"),
+    (pa.array([(1, 2, 10**9)], pa.month_day_nano_interval()), "[duration('P1M2DT1S')]"),
     ({np.int64(1): 2}, "{`1`: 2}"),
     (make_dataclass("Row", ["a"])(np.int8(1)), "{a: 1}"),
     (type("Name", (str,), {})("ab"), "'ab'"),
