@@ -108,7 +108,7 @@ def _is_nan(value: Any) -> bool:
 class Frame:
     """A DataFrame, an Arrow table or stream, or dicts, read as rows of Python values.
 
-    NaN counts as missing. The named levels of a pandas index count as columns.
+    The named levels of a pandas index count as columns.
     """
 
     def __init__(self, data: Any) -> None:
@@ -219,24 +219,29 @@ def _is_column(value: object) -> bool:
 
 
 def _column(column: Any) -> list[Any]:
+    """NaN is a value, except in those columns of pandas that have no other mark for a gap."""
     if is_instance(column, "polars", "Series"):
         column = _from_polars(column)
+    elif is_instance(getattr(column, "dtype", None), "pandas", "ArrowDtype"):
+        column = getattr(column, "array", column).__arrow_array__()
     if is_instance(column, "pyarrow", "Array", "ChunkedArray"):
         has_nanoseconds = "[ns" in str(column.type)  # at any depth
         column = map(_from_arrow_scalar, column) if has_nanoseconds else column.to_pylist()
     elif not isinstance(column, list):
-        column = column.tolist()
+        return list(map(_pandas_cell, column.tolist()))
     return list(map(_cell, column))
 
 
 def _cell(value: Any) -> Any:
+    is_ready = type(value) in _PLAIN or type(value) is float or is_float_array(value)
+    return value if is_ready else to_python(value)
+
+
+def _pandas_cell(value: Any) -> Any:
     if type(value) in _PLAIN:
         return value
-    if type(value) is StoredNaN:
-        return nan
-    if type(value) is not float and not is_float_array(value):
-        value = to_python(value)
-    return None if type(value) is float and isnan(value) else value
+    cell = _cell(value)
+    return None if type(cell) is float and isnan(cell) and type(value) is not StoredNaN else cell
 
 
 def _from_decimal(value: Decimal) -> int | float | Decimal:

@@ -9,6 +9,7 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence, Siz
 from contextlib import suppress
 from datetime import date, time, timedelta
 from itertools import chain
+from math import isnan
 from typing import Any, Final, NamedTuple
 
 from kotoba_client.array_values import Frame, to_python
@@ -51,7 +52,7 @@ class End(NamedTuple):
     """The nodes that have each :func:`comparable` value of the key."""
 
     def cid(self, value: Any) -> str:
-        if value is None:
+        if _is_empty(value):
             raise ValueError(f"the column {self.column!r} is empty")
         if self.key is None:
             if not is_cid(str(value)):
@@ -154,7 +155,7 @@ def _check_keys(
     reasons: dict[int, str],
 ) -> None:
     for name, values in keys.items():
-        for index in (index for index, value in enumerate(values) if value is None):
+        for index in (index for index, value in enumerate(values) if _is_empty(value)):
             reasons.setdefault(index, f"the key column {name!r} is empty")
     identities = zip(*cids, *(map(comparable, values) for values in keys.values()), strict=True)
     for index, (position, identity) in enumerate(zip(positions, identities, strict=True)):
@@ -162,6 +163,11 @@ def _check_keys(
             same = ["ends"] if cids else []
             same += (f"{name} {values[index]!r:.80}" for name, values in keys.items())
             reasons[index] = f"row {first} has the same {' and '.join(same)}"
+
+
+def _is_empty(key: Any) -> bool:
+    """NaN identifies nothing, since it does not equal itself."""
+    return key is None or (type(key) is float and isnan(key))
 
 
 def _without(reasons: dict[int, str], batch: Batch) -> Batch:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from kotoba_client.operations import CreateEdge, CreateNode, MergeEdge, MergeNode, Operation
 from kotoba_client.row_batches import Batch
+from kotoba_client.values import spell_non_finite
 
 __all__ = ["EdgeRows", "NodeRows"]
 
@@ -97,7 +98,9 @@ def _quoted(name: str) -> str:
 
 
 def _row(columns: Mapping[str, list[Any]], index: int) -> dict[str, Any]:
-    return {name: values[index] for name, values in columns.items()}
+    """NaN is spelled out, since an operation would take it for a gap."""
+    row = {name: values[index] for name, values in columns.items()}
+    return row | {name: spell_non_finite(v) for name, v in row.items() if type(v) is float}
 
 
 def _present(row: Mapping[str, Any]) -> dict[str, Any]:

@@ -162,6 +162,14 @@ def test_nan_is_missing_in_properties_and_frames_but_not_as_a_number() -> None:
     ]
 
 
+def test_nan_is_a_value_wherever_a_gap_has_another_mark() -> None:
+    table = pa.table({"x": [NAN, None]})
+    arrow_backed = table.to_pandas(types_mapper=pd.ArrowDtype)
+    for data in (table, pl.from_arrow(table), arrow_backed, table.to_pylist()):
+        assert repr(Frame(data).column("x")) == "[nan, None]"
+    assert repr(as_parameter(arrow_backed["x"])) == "[nan, None]"
+
+
 def test_rows_are_taken_from_columns_that_arrow_cannot_take_from() -> None:
     table = pa.table({"s": pa.array(["a", None, "c"], pa.string_view())})
     assert Frame(table).take([2, 1]).column("s") == ["c", None]
@@ -171,7 +179,7 @@ def test_the_three_kinds_of_frame_give_the_same_rows() -> None:
     table = pa.table(
         {
             "n": [2**53 + 1, None],
-            "x": [NAN, 0.5],
+            "x": [None, 0.5],
             "kind": pa.array(["a", None]).dictionary_encode(),
             "day": [date(2020, 1, 2), None],
             "at": pa.array([[INSTANT], None], pa.list_(pa.timestamp("ns", "Europe/Berlin"))),

@@ -25,7 +25,7 @@ INSTANT = pd.Timestamp("2021-10-31T01:30:00.000000001Z").tz_convert("Europe/Berl
 BERLIN = "datetime('2021-10-31T02:30:00.000000001+01:00[Europe/Berlin]')"
 TABLE = pa.table(
     {
-        "size": [1.5, np.nan],
+        "size": [1.5, None],
         "at": pa.array([INSTANT, None], pa.timestamp("ns", "Europe/Berlin")),
         "embedding": pa.array([[0.5, 1], None], pa.list_(pa.float32())),
     }
