@@ -22,6 +22,7 @@ from kotoba_client.temporal import Native, Temporal
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
+_ABSENT: Final = object()
 _NANOSECONDS: Final = {
     "W": 7 * 86_400 * 10**9,
     "D": 86_400 * 10**9,
@@ -116,6 +117,7 @@ class Frame:
         if isinstance(data, Frame):
             vars(self).update(vars(data))
             return
+        self._absent: dict[str, list[bool]] = {}
         if is_instance(data, "pandas", "DataFrame"):
             if data.columns.nlevels > 1:
                 raise ValueError("the columns have several levels; give each column one name")
@@ -127,8 +129,12 @@ class Frame:
         elif _is_frame(data):
             columns = list(zip(data.column_names, data.columns, strict=True))
         else:
-            names = dict.fromkeys(chain.from_iterable(data))
+            names = dict.fromkeys(chain.from_iterable(row.keys() for row in data))
             columns = [(name, [row.get(name) for row in data]) for name in names]
+            ragged = any(len(row) < len(names) for row in data)
+            for name in names if ragged else ():
+                if any(flags := [row.get(name, _ABSENT) is _ABSENT for row in data]):
+                    self._absent[str(name)] = flags
         self.names = [str(name) for name, _ in columns]
         for name, count in Counter(self.names).items():
             if count > 1:
@@ -143,6 +149,7 @@ class Frame:
         """Return the rows at ``positions``, of which there is at least one."""
         part = copy(self)
         part._columns = {name: _taken(column, positions) for name, column in self._columns.items()}
+        part._absent = {name: _taken(flags, positions) for name, flags in self._absent.items()}
         part._length = len(positions)
         return part
 
@@ -165,6 +172,10 @@ class Frame:
     def columns(self, start: int, stop: int) -> dict[str, list[Any]]:
         """Return the values of the rows from ``start`` to ``stop``, by column."""
         return {name: self._slice(name, start, stop) for name in self._columns}
+
+    def absent(self, start: int, stop: int) -> dict[str, list[bool]]:
+        """For each key that some dicts lack, flag those rows. Their values read as None."""
+        return {name: flags[start:stop] for name, flags in self._absent.items()}
 
     def rows(self, start: int, stop: int) -> Iterator[dict[str, Any]]:
         columns = self.columns(start, stop)

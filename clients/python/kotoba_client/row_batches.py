@@ -40,6 +40,8 @@ class Batch(NamedTuple):
     """For edges: the CIDs of the sources and of the targets."""
     key: dict[str, list[Any]]
     properties: dict[str, list[Any]]
+    absent: dict[str, list[bool]]
+    """Flags the rows that do not name a property, which an upsert leaves as it is."""
     failures: list[RowFailure]
 
 
@@ -123,7 +125,9 @@ def batches_of(
         used = {*keys, *(end.column for end in ends)}
         properties = {name: values for name, values in columns.items() if name not in used}
         offsets = range(start, start + len(positions))
-        yield _without(reasons, Batch(start, offsets, positions, cids, keys, properties, []))
+        absent = frame.absent(start, start + size)
+        batch = Batch(start, offsets, positions, cids, keys, properties, absent, [])
+        yield _without(reasons, batch)
 
 
 def _rows_per_batch(frame: Frame) -> int:
@@ -183,5 +187,6 @@ def _without(reasons: dict[int, str], batch: Batch) -> Batch:
         list(map(kept, batch.ends)),
         {name: kept(values) for name, values in batch.key.items()},
         {name: kept(values) for name, values in batch.properties.items()},
+        {name: kept(flags) for name, flags in batch.absent.items()},
         [RowFailure(batch.positions[index], reason) for index, reason in reasons.items()],
     )

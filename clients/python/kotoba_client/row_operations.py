@@ -27,10 +27,10 @@ class NodeRows(NamedTuple):
             return columns.body(f"CREATE ({''.join(labels)} {columns.map(batch.properties)})")
         others = [f"n{label}" for label in labels[1:]]
         merge = f"MERGE (n{labels[0]} {columns.map(batch.key)})"
-        return columns.body(f"{merge} {columns.set('n', batch.properties, *others)}")
+        return columns.body(f"{merge} {columns.set('n', batch, *others)}")
 
     def operation(self, batch: Batch, index: int) -> Operation:
-        row = _row(batch.properties, index)
+        row = _named(batch, index)
         if not self.is_upsert:
             return CreateNode(self.labels, _present(row))
         return MergeNode(self.labels[0], _row(batch.key, index), row, self.labels[1:])
@@ -51,13 +51,13 @@ class EdgeRows(NamedTuple):
                 f"{ends} CREATE (a)-[:{label} {columns.map(batch.properties)}]->(b)"
             )
         merge = f"MERGE (a)-[r:{label} {columns.map(batch.key)}]->(b)"
-        clauses = f"{ends} {merge} {columns.set('r', batch.properties)}"
+        clauses = f"{ends} {merge} {columns.set('r', batch)}"
         # A row with two edges must not make up for a row without its ends.
         return columns.body(clauses, "count(*) = $count AND count(DISTINCT i) = $count")
 
     def operation(self, batch: Batch, index: int) -> Operation:
         source, target = (cids[index] for cids in batch.ends)
-        row = _row(batch.properties, index)
+        row = _named(batch, index)
         if not self.is_upsert:
             return CreateEdge(self.label, source, target, _present(row))
         return MergeEdge(self.label, source, target, row, _row(batch.key, index) or None)
@@ -76,8 +76,12 @@ class _Columns:
     def map(self, columns: Mapping[str, list[Any]]) -> str:
         return "{" + ", ".join(self._pairs(columns, "{}: {}")) + "}"
 
-    def set(self, variable: str, columns: Mapping[str, list[Any]], *more: str) -> str:
-        items = [*more, *self._pairs(columns, variable + ".{} = {}")]
+    def set(self, variable: str, batch: Batch, *more: str) -> str:
+        """The properties that only some rows name are sent as a map for each row."""
+        full = {name: v for name, v in batch.properties.items() if name not in batch.absent}
+        items = [*more, *self._pairs(full, variable + ".{} = {}")]
+        if len(full) < len(batch.properties):
+            items.append(f"{variable} += {self.value(_maps(batch))}")
         return f"SET {', '.join(items)}" if items else ""
 
     def _pairs(self, columns: Mapping[str, list[Any]], form: str) -> Iterator[str]:
@@ -101,6 +105,23 @@ def _row(columns: Mapping[str, list[Any]], index: int) -> dict[str, Any]:
     """NaN is spelled out, since an operation would take it for a gap."""
     row = {name: values[index] for name, values in columns.items()}
     return row | {name: spell_non_finite(v) for name, v in row.items() if type(v) is float}
+
+
+def _named(batch: Batch, index: int) -> dict[str, Any]:
+    absent = {name for name, flags in batch.absent.items() if flags[index]}
+    return {name: v for name, v in _row(batch.properties, index).items() if name not in absent}
+
+
+def _maps(batch: Batch) -> list[dict[str, Any]]:
+    maps: list[dict[str, Any]] = [{} for _ in batch.positions]
+    for name in (name for name in batch.properties if name in batch.absent):
+        if _quoted(name) == "`/`":
+            raise ValueError("a map with the key '/' would be read as a typed value")
+        cells = zip(maps, batch.properties[name], batch.absent[name], strict=True)
+        for row, value, is_absent in cells:
+            if not is_absent:
+                row[name] = value
+    return maps
 
 
 def _present(row: Mapping[str, Any]) -> dict[str, Any]:

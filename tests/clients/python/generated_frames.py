@@ -25,7 +25,8 @@ def rows_of(chance, *key_columns, scalar_keys=False):
         return chance.choice(bad if chance.random() < faults else good)
 
     return [
-        {name: cell(*keys) for name in key_columns} | {name: cell(GOOD, BAD) for name in names}
+        {name: cell(*keys) for name in key_columns}
+        | {name: cell(GOOD, BAD) for name in names if chance.random() < 0.9}
         for _ in range(chance.randrange(1, 14))
     ]
 

@@ -154,6 +154,32 @@ def test_an_upsert_updates_and_reports_bad_keys(db, label) -> None:
     assert [n.get("x") for n in db.find_nodes(label, order_by="id")] == ["c", None, "d", None]
 
 
+@pytest.mark.parametrize("form", ["statement", "operations"])
+def test_an_upsert_changes_only_the_keys_that_a_dict_names(db, label, form, monkeypatch) -> None:
+    if form == "statement":
+        monkeypatch.setattr(batch_writes, "write_batch", None)
+    else:
+        monkeypatch.setattr(batch_writes.BatchWriter, "_as_statement", lambda *_: False)
+    changes = [{"a": 1}, {"b": np.nan}, {"a": None}, {}]
+    expected = "[(1, 0), (0, nan), (None, 0), (0, 0)]"
+    ends = {"source": "id", "target": "id", "source_key": (label, "id"), "upsert": True}
+    for load, find, options in (
+        (db.load_nodes, db.find_nodes, {"key": "id"}),
+        (db.load_edges, db.find_edges, ends),
+    ):
+        load([{"id": n, "n": n, "a": 0, "b": 0} for n in range(4)], label, **options)
+        result = load([{"id": n, **row} for n, row in enumerate(changes)], label, **options)
+        assert result == LoadResult(updated=4)
+        assert repr([(it.get("a"), it.get("b")) for it in find(label, order_by="n")]) == expected
+
+
+def test_nan_is_no_key(db, label) -> None:
+    frame = pl.DataFrame({"id": [1.0, np.nan]})
+    assert failures(db.load_nodes, frame, label, key="id") == {1: "the key column 'id' is empty"}
+    ends = {"source": "id", "target": "id", "source_key": (label, "id")}
+    assert failures(db.load_edges, frame, label, **ends) == {1: "the column 'id' is empty"}
+
+
 def test_a_key_that_nodes_share_is_refused_and_leaves_no_index(db, label) -> None:
     frame = pd.DataFrame({"id": [1, 1]})
     db.load_nodes(frame, label)

@@ -48,7 +48,8 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         """Write a node for each row of a DataFrame, an Arrow table or stream, or a list of dicts.
 
         With ``key`` columns, a row updates the node that has its key and the first label, and a
-        missing value removes that property. The unique index for this is created if necessary.
+        missing value removes that property. A key that a dict lacks leaves it as it is. The unique
+        index for this is created if necessary.
 
         The load is not atomic. If rows fail, the others are written and LoadIncomplete is raised.
         After any other error, repeat the call with ``idempotency_key=error.retry_with``.
