@@ -2,7 +2,8 @@
 
 import sys
 from collections import defaultdict
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping
+from numbers import Integral
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from kotoba_client.array_values import Frame
@@ -16,6 +17,7 @@ Key: TypeAlias = str | Mapping[str, str]
 
 _LABEL: Final = "Node"
 _TYPE: Final = "EDGE"
+_EDGE_KEY: Final = "key"
 _ENDS: Final = "\0source", "\0target"
 """No property can have such a name."""
 
@@ -111,8 +113,26 @@ def of_networkx(graph: Any, key: Key) -> Tables:
             )
         nodes[labels].append(row)
         ends[name] = labels[0], row[column]
-    for source, target, attributes in graph.edges(data=True):
+    for source, target, attributes in _edges_of(graph):
         row = {**attributes, _ENDS[0]: ends[source][1], _ENDS[1]: ends[target][1]}
         edges[ends[source][0], row.pop("_label", _TYPE), ends[target][0]].append(row)
     named = {labels if len(labels) > 1 else labels[0]: rows for labels, rows in nodes.items()}
     return tables_of(named, edges, key, _ENDS)
+
+
+def _edges_of(graph: Any) -> Iterator[tuple[Any, Any, Mapping[str, Any]]]:
+    """Add a multigraph's keys to the attributes, except NetworkX's numbers and our own CIDs."""
+    if not graph.is_multigraph():
+        yield from graph.edges(data=True)
+        return
+    for source, target, name, attributes in graph.edges(keys=True, data=True):
+        if isinstance(name, Integral) or is_cid(str(name)):
+            yield source, target, attributes
+        elif attributes.get(_EDGE_KEY, name) == name:
+            yield source, target, {**attributes, _EDGE_KEY: name}
+        else:
+            raise ValueError(
+                f"the edge {(source, target, name)!r} has another value in its attribute "
+                f"{_EDGE_KEY!r}; rename that attribute to store both, or give the edges integer "
+                "keys, which are not stored"
+            )

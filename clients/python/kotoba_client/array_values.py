@@ -109,7 +109,7 @@ def _is_nan(value: Any) -> bool:
 class Frame:
     """A DataFrame, an Arrow table or stream, or dicts, read as rows of Python values.
 
-    The named levels of a pandas index count as columns.
+    The levels of a pandas index count as columns, except unnamed ones of integers.
     """
 
     def __init__(self, data: Any) -> None:
@@ -121,8 +121,7 @@ class Frame:
         if is_instance(data, "pandas", "DataFrame"):
             if data.columns.nlevels > 1:
                 raise ValueError("the columns have several levels; give each column one name")
-            levels = [name for name in data.index.names if name is not None and name not in data]
-            columns = [(name, data.index.get_level_values(name).array) for name in levels]
+            columns = list(_index_columns(data))
             columns += [(name, series.array) for name, series in data.items()]
         elif is_instance(data, "polars", "DataFrame"):
             columns = [(series.name, series) for series in data]
@@ -181,6 +180,20 @@ class Frame:
         columns = self.columns(start, stop)
         for at in range(min(stop, self._length) - start):
             yield {name: values[at] for name, values in columns.items()}
+
+
+def _index_columns(frame: Any) -> Iterator[tuple[Any, Any]]:
+    """An unnamed level gets the name that ``reset_index`` gives it."""
+    index = frame.index
+    for number, name in enumerate(index.names):
+        level = index.get_level_values(number if name is None else name)
+        if name is None and len(level) and level.inferred_type != "integer":
+            free = "index" if index.nlevels == 1 else f"level_{number}"
+            while free in frame or free in index.names:
+                free += "_"
+            yield free, level.array
+        elif name is not None and name not in frame:
+            yield name, level.array
 
 
 def _collected(data: Any) -> Any:

@@ -140,6 +140,15 @@ def test_the_name_of_a_node_never_replaces_its_attribute(used):
     assert used.find_nodes().first().properties == {"id": 1, "name": "a"}
 
 
+def test_the_key_of_an_edge_is_stored_unless_it_is_a_number(used):
+    graph = nx.MultiDiGraph([("a", "b", "OWES", {}), ("a", "b", 5, {})])
+    used.load_graph(graph)
+    assert sorted(repr(edge.properties) for edge in used.find_edges()) == ["{'key': 'OWES'}", "{}"]
+    graph.edges["a", "b", "OWES"]["key"] = "other"
+    with pytest.raises(ValueError, match="rename that attribute"):
+        used.load_graph(graph)
+
+
 def test_a_grid_keeps_the_pairs_that_name_its_nodes(used):
     used.load_graph(grid := nx.grid_2d_graph(2, 3))
     back = used.cypher(WHOLE).to_networkx("id")

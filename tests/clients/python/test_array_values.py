@@ -196,6 +196,17 @@ def test_a_named_index_is_a_column() -> None:
     assert as_parameter(frame.set_index("code")) == as_parameter(frame) == [{"code": "a", "7": 1}]
 
 
+def test_an_unnamed_index_is_a_column_unless_it_holds_integers() -> None:
+    def rows(index, name="n"):
+        return as_parameter(pd.DataFrame({name: [1]}, index=index))
+
+    assert rows([7]) == rows(pd.Index([7], dtype=object)) == [{"n": 1}]
+    assert rows(["Ada"]) == [{"index": "Ada", "n": 1}]
+    assert rows(["Ada"], "index") == [{"index_": "Ada", "index": 1}]
+    assert rows([date(2020, 1, 2)])[0]["index"] == Temporal("date", "2020-01-02")
+    assert rows(pd.MultiIndex.from_tuples([(0, "Ada")])) == [{"level_1": "Ada", "n": 1}]
+
+
 def test_columns_with_one_name_are_refused() -> None:
     with pytest.raises(ValueError, match="2 columns are named 'a'"):
         Frame(pd.DataFrame([[1, 2]], columns=["a", "a"]))
