@@ -81,6 +81,9 @@ class Database(Client):
         ``source`` and ``target`` of an edge hold such keys. Each table is stored as by
         :meth:`load_nodes` or :meth:`load_edges`, but a database that never had data is filled by
         the faster bulk import. If rows fail, the others are written and LoadIncomplete is raised.
+
+        The call can be repeated. A row is skipped, and counts as updated, if the graph already has
+        a relationship with its ends, type and properties. Each one stands for a single row.
         """
         if is_networkx(nodes) and edges is None:
             tables = of_networkx(nodes, key)

@@ -1,12 +1,20 @@
-"""``load_graph``: the bulk import where possible, and the client's two methods elsewhere."""
+"""``load_graph``: the bulk import where possible, and the client's statements elsewhere."""
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING
 
 from kotoba_client import Client, LoadIncomplete, LoadResult, RowFailure
-from kotoba_client._sync.loading import ensure_unique_index
+from kotoba_client._sync.loading import ensure_unique_index, find_ends, load
+from kotoba_client.array_values import Frame
 from kotoba_client.progress import Progress, reporting
+from kotoba_client.row_batches import End
+from kotoba_client.row_operations import EdgeRows
 from kotobadb._tables import EdgeTable, NodeTable, Tables
+
+if TYPE_CHECKING:
+    from kotobadb._bulk import Loaded
 
 __all__ = ["GraphLoadResult", "load_tables"]
 
@@ -29,7 +37,7 @@ def load_tables(
     for label, key in dict.fromkeys((table.labels[0], table.key) for table in tables.nodes):
         ensure_unique_index(db, label, [key], db._timeout_s)
     all_tables: list[NodeTable | EdgeTable] = [*tables.nodes, *tables.edges]
-    total, done = GraphLoadResult(), 0
+    done = 0
     with reporting(progress, "graph", sum(len(table.frame) for table in all_tables)) as report:
 
         def advance(rows: int) -> None:
@@ -39,27 +47,70 @@ def load_tables(
 
         has_nodes = any(len(table.frame) for table in tables.nodes)
         is_quiet = progress is not True
-        loaded = bulk_load(url, api_key, tables, advance, is_quiet=is_quiet) if has_nodes else None
-        for at, table in enumerate(all_tables):
-            result, left = loaded[at] if loaded else Loaded(LoadResult(), [])
-            if positions := sorted(left) if loaded else range(len(table.frame)):
-                _load_rows(db, table, positions, advance, result)
-            _add(total, table, result)
+        in_bulk = bulk_load(url, api_key, tables, advance, is_quiet=is_quiet) if has_nodes else None
+        loaded = in_bulk or [Loaded(LoadResult(), list(range(len(it.frame)))) for it in all_tables]
+        of_nodes, of_edges = loaded[: len(tables.nodes)], loaded[len(tables.nodes) :]
+        for nodes, outcome in zip(tables.nodes, of_nodes, strict=True):
+            upsert = partial(db.load_nodes, labels=nodes.labels, key=nodes.key)
+            _load_rest(nodes, outcome, upsert, advance)
+        edges = list(zip(tables.edges, of_edges, strict=True))
+        _load_edges(db.using(consistency="strong"), edges, advance, was_empty=bool(in_bulk))
+    total = GraphLoadResult()
+    for table, outcome in zip(all_tables, loaded, strict=True):
+        _add(total, table, outcome.result)
     if total.failures:
         raise LoadIncomplete(total)
     return total
 
 
-def _load_rows(
+def _load_edges(
     db: Client,
-    table: NodeTable | EdgeTable,
-    positions: Sequence[int],
+    tables: Sequence[tuple[EdgeTable, Loaded]],
     advance: Callable[[int], None],
-    result: LoadResult,
+    *,
+    was_empty: bool,
 ) -> None:
-    """Load the rows at ``positions`` by one of the two methods, and count them in ``result``."""
-    frame = table.frame if len(positions) == len(table.frame) else table.frame.take(positions)
-    reported = 0
+    """Create the relationships that are left, except those that the graph had before the load."""
+    if not any(outcome.left for _, outcome in tables):
+        return
+    from kotobadb._existing_edges import ExistingEdges  # it imports a part of the query engine
+
+    existing, found_ends = ExistingEdges(db), []
+    for table, (result, left) in tables:
+        columns = list(zip(table.columns, table.keys, strict=True))
+        found_ends.append(ends := find_ends(db, _rows(table, left), columns) if left else [])
+        if left and not was_empty:
+            skipped = existing.match(table, ends)
+            left[:] = [position for position in left if position not in skipped]
+            result.updated += len(skipped)
+            advance(len(skipped))
+    for (table, outcome), ends in zip(tables, found_ends, strict=True):
+        _load_rest(table, outcome, partial(_create_edges, db, table.label, ends), advance)
+
+
+def _create_edges(
+    db: Client, label: str, ends: Sequence[End], frame: Frame, progress: Progress
+) -> LoadResult:
+    """Like ``load_edges``, with ends that are already found."""
+    rows = EdgeRows(label, is_upsert=False)
+    with reporting(progress, label, len(frame)) as report:
+        return load(db._connection, frame, rows, report, None, db._timeout_s, key=(), ends=ends)
+
+
+def _rows(table: NodeTable | EdgeTable, positions: Sequence[int]) -> Frame:
+    return table.frame if len(positions) == len(table.frame) else table.frame.take(positions)
+
+
+def _load_rest(
+    table: NodeTable | EdgeTable,
+    outcome: Loaded,
+    write: Callable[..., LoadResult],
+    advance: Callable[[int], None],
+) -> None:
+    """Write the rows that are left, and count them in the result."""
+    result, positions, reported = outcome.result, sorted(outcome.left), 0
+    if not positions:
+        return
 
     def progress(done: int, _: int) -> None:
         nonlocal reported
@@ -67,22 +118,11 @@ def _load_rows(
         reported = done
 
     try:
-        if isinstance(table, NodeTable):
-            own = db.load_nodes(frame, table.labels, key=table.key, progress=progress)
-        else:
-            (source, target), (source_key, target_key) = table.columns, table.keys
-            own = db.load_edges(
-                *(frame, table.label),
-                source=source,
-                target=target,
-                source_key=source_key,
-                target_key=target_key,
-                progress=progress,
-            )
+        own = write(_rows(table, positions), progress=progress)
     except LoadIncomplete as error:
         own = error.result
-    except BaseException as error:  # the advice of the two methods does not apply
-        error.__notes__ = [f"The load ended within the {table.title}. Earlier tables are written."]
+    except BaseException as error:  # the advice of the client's methods does not apply
+        error.__notes__ = [f"The load ended within the {table.title}. Repeat it to finish it."]
         raise
     result.created += own.created
     result.updated += own.updated

@@ -6,12 +6,14 @@ import pickle
 import random
 import re
 import signal
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import networkx as nx
 import pytest
 
 import kotobadb
-from kotoba_client import LoadIncomplete, row_batches
+from kotoba_client import LoadIncomplete, Temporal, row_batches
 from tests.clients.python.generated_frames import graph_of, outcome, rows_of
 from tests.seeds import reported_seed
 
@@ -64,6 +66,32 @@ def test_both_ways_store_and_report_the_same(new, used, number, monkeypatch):
     assert graph_of(new) == graph_of(used)
     assert unique_indexes(new, "A", "B") == unique_indexes(used, "A", "B") != []
     assert restore_state(new) == "done"
+    before = graph_of(new)
+    assert outcome(new.load_graph, nodes, edges, **options)[0] == 0
+    assert graph_of(new)[1] == before[1]
+
+
+def test_a_repeated_load_skips_one_row_for_each_equal_relationship(used):
+    def load(*rows, label="KNOWS"):
+        edges = {("Person", label, "Person"): [{"source": 0, "target": 1, **row} for row in rows]}
+        result = used.load_graph({"Person": PEOPLE[:2]}, edges).tables["Person", label, "Person"]
+        return result.created, result.updated
+
+    noon = datetime(2020, 1, 1, 12, tzinfo=UTC)
+    assert load({"w": 1}, {"w": 1}, {}, {"w": noon}, {"w": timedelta(1)}) == (5, 0)
+    assert load({"w": 1}, {"w": 1.0}, {"w": 1}, {"w": None}, {"w": noon}) == (1, 4)
+    others = True, 2, noon.astimezone(ZoneInfo("Asia/Tokyo")), Temporal("duration", "PT24H")
+    assert load(*({"w": value} for value in others), {"w": 1, "x": 1}) == (5, 0)
+    assert load({"w": 1, "source": 1, "target": 0}) == load({"w": 1}, label="LIKES") == (1, 0)
+    assert used.find_edges().count() == 13
+
+
+def test_tables_that_name_the_same_ends_keep_their_parallel_relationships(used):
+    nodes, row = {("A", "B"): [{"id": 1}]}, [{"source": 1, "target": 1}]
+    assert used.load_graph(nodes, {("A", "R", "A"): row}).created == 2
+    for created in (1, 0):
+        result = used.load_graph(nodes, {("A", "R", "A"): row, ("B", "R", "B"): row})
+        assert result.created == created
 
 
 async def test_a_failure_names_its_table_and_row_also_inside_an_event_loop(new):

@@ -1,0 +1,75 @@
+"""Finds the rows of ``load_graph`` whose relationship the graph already has.
+
+Relationships have no key, so only an equal one counts: the same ends, type and properties. Each
+stored relationship stands for one row, which keeps parallel ones.
+"""
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.python_values import from_python, from_record
+from cluster_core.errors import KotobaError
+from kotoba_client import Client
+from kotoba_client.row_batches import End, batches_of
+from kotobadb._tables import EdgeTable
+
+__all__ = ["ExistingEdges"]
+
+_BETWEEN: Final = """
+    UNWIND range(0, size($sources) - 1) AS i
+    MATCH (a) WHERE elementId(a) = $sources[i]
+    MATCH (b) WHERE elementId(b) = $targets[i]
+    MATCH (a)-[r]->(b) WHERE type(r) = $label
+    RETURN i, properties(r) AS properties"""
+
+_Pair = tuple[str, str]
+"""The CIDs of a source and a target."""
+
+
+class ExistingEdges:
+    """Ask it about all tables before any of them is written."""
+
+    def __init__(self, db: Client) -> None:
+        self._db = db
+        self._read: dict[str, set[_Pair]] = {}
+        self._unmatched: dict[tuple[str, _Pair], Counter[Hashable]] = {}
+        """The properties of the stored relationships that stand for no row yet."""
+
+    def match(self, table: EdgeTable, ends: Sequence[End]) -> set[int]:
+        """Return the positions of the rows that need not be written."""
+        found = set()
+        for batch in batches_of(table.frame, ends=ends):
+            pairs: list[_Pair] = list(zip(*batch.ends, strict=True))
+            self._fetch(table.label, pairs)
+            for index, pair in enumerate(pairs):
+                if stored := self._unmatched.get((table.label, pair)):
+                    row = {name: values[index] for name, values in batch.properties.items()}
+                    if stored[content := _content(row)]:
+                        stored[content] -= 1
+                        found.add(batch.positions[index])
+        return found
+
+    def _fetch(self, label: str, pairs: Iterable[_Pair]) -> None:
+        read = self._read.setdefault(label, set())
+        if not (unread := [pair for pair in dict.fromkeys(pairs) if pair not in read]):
+            return
+        read.update(unread)
+        sources, targets = zip(*unread, strict=True)
+        parameters = {"label": label, "sources": sources, "targets": targets}
+        for row in self._db.cypher(_BETWEEN, parameters):
+            stored = self._unmatched.setdefault((label, unread[row["i"]]), Counter())
+            stored[_content(row["properties"])] += 1
+
+
+def _content(properties: Mapping[str, Any]) -> Hashable:
+    """Return a key that is equal for equivalent properties, as in Cypher's ``DISTINCT``."""
+    with suppress(TypeError, ValueError, OverflowError, KotobaError):
+        return frozenset(
+            (name, equivalence_key(from_python(value, from_record)))
+            for name, value in properties.items()
+            if value is not None
+        )
+    return object()  # the load reports this row
