@@ -1,6 +1,5 @@
 """Cypher result types and parameter encoding."""
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy
 from math import isfinite
@@ -11,7 +10,6 @@ from msgspec.structs import asdict, force_setattr
 
 from kotoba_client.array_values import is_float_array, named_values, to_python
 from kotoba_client.conversions import Columns, Convertible, notation
-from kotoba_client.errors import Truncated
 from kotoba_client.foreign_types import from_tuples
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.paths import Path
@@ -28,8 +26,6 @@ _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     """The result of a Cypher statement. Iteration yields each row as a dict keyed by column name.
 
-    If a limit cut the result short, iteration raises Truncated after the last row.
-
     An index gives one such dict, and a slice gives a Table. A Table is true even without rows.
     """
 
@@ -37,6 +33,7 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     rows: list[list[Any]]
     """Cells are property values, lists, dicts, :class:`Node`, :class:`Edge` or :class:`Path`."""
     truncated: bool
+    """Always False, and ``bound`` always None: a result is whole, or an error."""
     bound: str | None
     timestamp: str
     """The commit timestamp, or the snapshot timestamp if nothing was committed."""
@@ -55,8 +52,6 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     def __iter__(self) -> Iterator[dict[str, Any]]:
         for row in self.rows:
             yield dict(zip(self.columns, row, strict=True))
-        if self.truncated:
-            raise Truncated(self.bound)
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -71,14 +66,10 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     def __getitem__(self, index: int | slice) -> dict[str, Any] | Table:
         if isinstance(index, str):
             raise TypeError(f"a result is indexed by row number, as in result[0][{index!r}]")
-        if self.truncated and not _is_within(index, len(self.rows)):
-            raise Truncated(self.bound)
         if not isinstance(index, slice):
             return dict(zip(self.columns, self.rows[index], strict=True))
         part = copy(self)  # a new Table would decode the rows again
         force_setattr(part, "rows", self.rows[index])
-        force_setattr(part, "truncated", False)
-        force_setattr(part, "bound", None)
         return part
 
     def __repr__(self) -> str:
@@ -93,7 +84,7 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
             rows=self.rows,
             row_count=len(self.rows),
             notation=notation,
-            truncated=self.truncated,
+            truncated=False,
             counters={name: n for name, n in asdict(self.statistics).items() if name not in _COSTS},
         )
 
@@ -102,8 +93,6 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
         return {name: [row[at] for row in rows] for at, name in enumerate(self.columns)}
 
     def _values(self) -> Iterable[Any]:
-        if self.truncated:
-            raise Truncated(self.bound)
         return self.rows
 
     def value(self) -> Any:
@@ -120,13 +109,6 @@ def _with_decoded_rows(fields: dict[str, Any], rows: list[list[Any]]) -> Table:
     """Decoding a row again would take a map with the key ``/`` for a typed value."""
     force_setattr(table := Table(**fields), "rows", rows)
     return table
-
-
-def _is_within(index: int | slice, length: int) -> bool:
-    """Return True if ``index`` would select the same rows if more followed."""
-    if isinstance(index, slice):
-        return range(length)[index] == range(sys.maxsize)[index]
-    return 0 <= index < length
 
 
 _OF_THE_GRAPH: Mapping[str, type] = {"node": Node, "edge": Edge, "path": Path}

@@ -13,6 +13,7 @@
         ├── Unauthorized, Forbidden (and its subclass PasswordChangeRequired)
         ├── HistoryCollected, HistoryLost
         ├── ReadOnly, TargetFailed, BackupDamaged
+        ├── ResultLost            a statement has committed, but its rows are gone
         ├── MethodNotAllowed, UnsupportedMediaType, Internal
         └── RetryError            a transient error that outlasted the retries
             ├── Conflict, StorageFull, RateLimited, Overloaded
@@ -53,6 +54,7 @@ __all__ = [
     "ProblemError",
     "RateLimited",
     "ReadOnly",
+    "ResultLost",
     "RetryError",
     "StorageFull",
     "TargetFailed",
@@ -99,6 +101,14 @@ class Unreachable(KotobaError):
         return Exception.__new__, (type(self), *self.args), self.__dict__ | {"why": why}
 
 
+_ADVICE_BY_BOUND = {
+    "bytes": "; return less",
+    "result_bytes_max": "; return less, stream the rows with cypher_rows(), or raise this "
+    "client's limit with using(result_bytes_max=...)",
+    "remembered": "; the statement was committed, so do not run it again",
+}
+
+
 class Truncated(KotobaError):
     """A limit, named by ``bound``, ended the query early.
 
@@ -106,12 +116,7 @@ class Truncated(KotobaError):
     """
 
     def __init__(self, bound: str | None) -> None:
-        advice = "; return less, or stream Cypher rows with cypher_rows()" * (bound == "bytes")
-        if bound == "result_bytes_max":
-            advice = (
-                "; return less, stream the rows with cypher_rows(), or raise this client's limit "
-                "with using(result_bytes_max=...)"
-            )
+        advice = _ADVICE_BY_BOUND.get(bound or "", "")
         super().__init__(f"the result was truncated by this limit: {bound}{advice}")
         self.bound = bound
 
@@ -263,6 +268,12 @@ class BackupDamaged(ProblemError):
     """The backup is corrupt: the target's contents differ from what was written."""
 
     code = "backup_damaged"
+
+
+class ResultLost(ProblemError):
+    """The statement committed at ``problem.timestamp``, but its rows are gone. Do not repeat it."""
+
+    code = "result_lost"
 
 
 class Internal(ProblemError):

@@ -169,6 +169,7 @@ if TYPE_CHECKING:
         "precondition_failed",
         "rate_limited",
         "read_only",
+        "result_lost",
         "storage_full",
         "target_failed",
         "terminated",
@@ -665,6 +666,7 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The index of the failed operation."""
     committed: int | None = None
     """With ``IN TRANSACTIONS``: the batches that have committed."""
+    timestamp: str | None = None
     in_doubt: int | None = None
     """Further batches whose commit has an unknown outcome."""
     ref: str | None = None
@@ -814,7 +816,7 @@ class SearchAnswer(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     hits: list[SearchHit]
     truncated: bool
-    """The size limit of a result omitted some hits."""
+    """Always false: too large a result is an error."""
     timestamp: str
 
 

@@ -216,7 +216,7 @@ class Request:
     streamed: bool = False
     """True to ask for NDJSON. A successful response is returned unread, and must be closed."""
     collected_bytes_max: int = 0
-    """If set, each attempt reads the stream to its end, and returns it as one JSON document."""
+    """If set, each attempt reads the stream to its end, within so many bytes."""
     statement_timeout: Literal["client", "server"] | None = None
     """For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry
     would start from the beginning."""

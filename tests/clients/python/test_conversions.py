@@ -25,7 +25,6 @@ from kotoba_client import (
     Table,
     Temporal,
     TraversedNode,
-    Truncated,
 )
 
 TIMES = {"version": "v", "created_at": "1.00000", "updated_at": "1.00000"}
@@ -37,13 +36,13 @@ BIG = 2**53 + 1
 BERLIN = Temporal("datetime", "2021-10-31T02:30:00.000000001+01:00[Europe/Berlin]")
 
 
-def table(*, truncated=False, **columns):
+def table(**columns):
     counts = dict.fromkeys(CypherStatistics.__struct_fields__, 0)
     return Table(
         columns=list(columns),
         rows=[list(row) for row in zip(*columns.values(), strict=True)],
-        truncated=truncated,
-        bound="bytes" if truncated else None,
+        truncated=False,
+        bound=None,
         timestamp="1.00000",
         statistics=CypherStatistics(**counts),
     )
@@ -68,17 +67,6 @@ def test_an_empty_result_is_true_and_keeps_its_columns() -> None:
     assert list(result.to_df().columns) == result.to_polars().columns == ["a", "b"]
     assert result.to_arrow(expand=True).column_names == ["a", "b"]
     assert list(RowList([], TraversedNode).to_pandas()) == ["_cid", "_labels", "_depth", "_via"]
-
-
-def test_a_truncated_result_gives_only_the_rows_that_it_has() -> None:
-    result = table(n=[1, 2], truncated=True)
-    assert (result[1], list(result[:2])) == ({"n": 2}, [{"n": 1}, {"n": 2}])
-    for index in (-1, 2, slice(None), slice(3)):
-        with pytest.raises(Truncated):
-            result[index]
-    for convert in (result.to_pandas, result.to_arrow, result.to_polars, result.to_networkx):
-        with pytest.raises(Truncated):
-            convert()
 
 
 def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None:

@@ -43,10 +43,10 @@ def test_markup_in_names_and_values_stays_text():
 
 
 def test_rows_columns_and_cells_are_bounded():
-    result = table(truncated=True, **{f"c{i}": ["x" * 10_000] * 40 for i in range(35)})
+    result = table(**{f"c{i}": ["x" * 10_000] * 40 for i in range(35)})
     rows, summary = shown(result)
     assert (len(rows), len(rows[0]), rows[1][0]) == (26, 30, "x" * 197 + "...")
-    assert summary == "first 25 of 40 rows, first 30 of 35 columns, truncated"
+    assert summary == "first 25 of 40 rows, first 30 of 35 columns"
     assert len(repr(result)) < 400
 
 

@@ -58,7 +58,7 @@ def read(db, label):
 @pytest.mark.process
 class TestWholeResults:
     def test_a_read_beyond_the_size_limit_comes_back_whole(self, db) -> None:
-        assert db.using(result_bytes_max=0).cypher(LARGE, TEXT).bound == "bytes"
+        assert len(db.using(result_bytes_max=0).cypher(LARGE, TEXT)) == 3000
         result = db.cypher(LARGE, TEXT)
         assert result.to_pandas().to_dict("list") == {
             "id": list(range(1, 3001)),
@@ -70,11 +70,16 @@ class TestWholeResults:
         async with AsyncClient(db.http_url, api_key=db.auth[1]) as client:
             assert len((await client.cypher(LARGE, TEXT)).to_polars()) == 3000
 
-    def test_beyond_the_limit_of_the_client_it_stays_truncated(self, db) -> None:
-        result = db.using(result_bytes_max=3 << 20).cypher(LARGE, TEXT)
-        assert (result.truncated, result[0]["id"]) == (True, 1)
+    def test_a_read_beyond_the_limit_of_the_client_fails(self, db) -> None:
         with pytest.raises(Truncated, match=r"using\(result_bytes_max="):
-            result.to_pandas()
+            db.using(result_bytes_max=2 << 20).cypher(LARGE, TEXT)
+
+    def test_that_limit_hides_no_committed_write(self, db) -> None:
+        assert db.using(result_bytes_max=1).cypher("CREATE (:Written) RETURN 1").value() == 1
+
+    def test_a_large_read_runs_once(self, db) -> None:
+        project = "CALL gds.graph.project('once', '*', '*') YIELD graphName"
+        assert len(db.cypher(f"{project} {LARGE}", TEXT)) == 3000
 
     def test_a_write_with_too_large_a_result_is_refused_and_not_repeated(self, db) -> None:
         with pytest.raises(TooLarge):
@@ -92,10 +97,9 @@ def stream(*lines, cut=None):
     return httpx.Response(200, content=content[:cut])
 
 
-def served(respx_mock, bound, *streams):
+def served(respx_mock, *streams):
     respx_mock.get(path="/v1/status").respond(json=STATUS)
-    first = httpx.Response(200, json={"columns": ["n"], "rows": [[0]], **summary(bound)})
-    route = respx_mock.post(path="/v1/cypher").mock(side_effect=[first, *streams])
+    route = respx_mock.post(path="/v1/cypher").mock(side_effect=streams)
     with Client("a:1", "b:1") as client:
         return client.cypher("RETURN 1"), [call.request for call in route.calls]
 
@@ -103,21 +107,20 @@ def served(respx_mock, bound, *streams):
 @pytest.mark.parametrize("rows", [[], [[1]], [[1], [2]]])
 def test_a_failed_stream_starts_again_and_none_of_its_rows_stay(respx_mock, rows) -> None:
     broken = stream([7]), stream([8], summary(), cut=-5), stream([9], failed("no_leader"))
-    result, requests = served(respx_mock, "bytes", *broken, stream(*rows, summary()))
+    result, requests = served(respx_mock, *broken, stream(*rows, summary()))
     assert (result.rows, result.truncated) == (rows, False)
-    assert len({request.url.host for request in requests[1:]}) == 2
+    assert len({request.url.host for request in requests}) == 2
 
 
-def test_a_stream_reports_its_error_or_the_limit_that_it_met(respx_mock) -> None:
-    result, _ = served(respx_mock, "bytes", stream([1], failed("too_large")))
-    assert (result.rows, result.truncated) == ([[0]], True)
-    with pytest.raises(Terminated):
-        served(respx_mock, "bytes", stream([1], failed("terminated")))
+@pytest.mark.parametrize(("code", "error"), [("too_large", TooLarge), ("terminated", Terminated)])
+def test_a_stream_reports_its_error(respx_mock, code, error) -> None:
+    with pytest.raises(error):
+        served(respx_mock, stream([1], failed(code)))
 
 
-@pytest.mark.parametrize("bound", [None, "remembered"])
-def test_a_small_result_or_a_replayed_write_takes_one_request(respx_mock, bound) -> None:
-    assert len(served(respx_mock, bound)[1]) == 1
+def test_a_write_that_an_older_server_replays_without_rows_fails(respx_mock) -> None:
+    with pytest.raises(Truncated, match="was committed"):
+        served(respx_mock, stream(summary("remembered")))
 
 
 EDITS = {

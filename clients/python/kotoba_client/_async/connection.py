@@ -24,6 +24,7 @@ from kotoba_client.errors import (
     NotFound,
     PasswordChangeRequired,
     ProblemError,
+    ResultLost,
     Unreachable,
     error_of_answer,
 )
@@ -181,6 +182,8 @@ class AsyncConnection:
                 why = problem = _problem(response)
                 if isinstance(problem, HistoryLost):
                     self.session = ""
+                if isinstance(problem, ResultLost):
+                    self._see({SESSION: problem.problem.timestamp or ""})
                 pause_s = attempts.refused(problem, monotonic())
             if self._on_retry is not None and self.cluster.knows(place.url):
                 self._on_retry(why)

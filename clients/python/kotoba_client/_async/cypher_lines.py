@@ -1,22 +1,26 @@
 """Reader of a Cypher result in NDJSON: the columns, a line for each row, and the summary."""
 
 from collections.abc import AsyncGenerator
+from io import BytesIO
 from typing import Any, Final
 
 import httpx
 import msgspec
 
+from kotoba_client.cypher import Table
 from kotoba_client.errors import Truncated, Unreachable, error_of_answer
 
-__all__ = ["collected", "cypher_lines"]
+__all__ = ["collected", "cypher_lines", "table_of"]
 
 _DECODER: Final = msgspec.json.Decoder()
+_OF_TRANSFER: Final = ("content-encoding", "transfer-encoding")
 
 
 async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any]:
     """Yield the decoded lines of an unread response, and close it. Only rows are lists.
 
-    Raises the error that the last line reports, and Unreachable if the summary is missing.
+    Raises the error that the last line reports, Truncated if it says that rows are missing, and
+    Unreachable if there is no summary.
     """
     pending, is_complete = bytearray(), False
     try:
@@ -30,6 +34,7 @@ async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any]:
                 if type(line) is dict:
                     if problem := line.get("error"):
                         raise error_of_answer(problem["status"], msgspec.json.encode(problem))
+                    _require_whole(line)
                     is_complete = "statistics" in line
                 yield line
         if not is_complete:
@@ -41,28 +46,49 @@ async def cypher_lines(response: httpx.Response) -> AsyncGenerator[Any]:
 
 
 async def collected(response: httpx.Response, bytes_max: int) -> httpx.Response:
-    """Read an unread response, and return the plain JSON response or the error that it stands for.
+    """Read an unread response. Return it with its content, or else the error that ends it.
 
     A broken stream raises a TransportError, so every failure is retried as that of a plain request.
-    Raises Truncated beyond ``bytes_max``, before any row is decoded.
+    A stream raises Truncated beyond ``bytes_max``. The server limits any other response, which may
+    be that of a committed write.
     """
-    body = bytearray()
     try:
-        async for data in response.aiter_bytes():
-            body += data
-            if len(body) > bytes_max:
-                raise Truncated("result_bytes_max")
-    finally:
+        if "content-length" in response.headers:
+            await response.aread()
+        else:
+            response = await _read_within(response, bytes_max)
+    except BaseException:
         await response.aclose()
-    rows_begin, rows_end = body.find(b"\n"), body.rfind(b"\n", 0, -1)
-    summary = body[rows_end + 1 :]
-    last = _DECODER.decode(summary) if summary[:1] == b"{" and summary[-1:] == b"\n" else {}
+        raise
+    body = response.content
+    line = body[body.rfind(b"\n", 0, -1) + 1 :]
+    is_whole_line = line[-1:] == b"\n" or response.headers.get("content-type") == "application/json"
+    last = _DECODER.decode(line) if line[:1] == b"{" and is_whole_line else {}
     if problem := last.get("error"):
         return httpx.Response(problem["status"], json=problem)
     if "statistics" not in last:
         raise httpx.ReadError("the response ended before the last row")
-    body[rows_end:] = b"]," + summary[1:]
-    body[rows_begin - 1 : min(rows_begin + 1, rows_end)] = b',"rows":['
-    headers = {name: value for name, value in response.headers.items() if "kotoba" in name}
-    body = body.replace(b"\n", b",", body.count(b"\n") - 1)
-    return httpx.Response(response.status_code, headers=headers, content=bytes(body))
+    return response
+
+
+async def _read_within(response: httpx.Response, bytes_max: int) -> httpx.Response:
+    body = BytesIO()
+    async for data in response.aiter_bytes():
+        body.write(data)
+        if body.tell() > bytes_max:
+            raise Truncated("result_bytes_max")
+    headers = {name: value for name, value in response.headers.items() if name not in _OF_TRANSFER}
+    return httpx.Response(response.status_code, headers=headers, content=body.getvalue())
+
+
+def table_of(content: bytes) -> Table:
+    """Decode the content of a :func:`collected` response. Raises Truncated."""
+    lines = _DECODER.decode_lines(content)
+    _require_whole(summary := lines[-1])
+    return msgspec.convert({"rows": lines[1:-1], **lines[0], **summary}, Table)
+
+
+def _require_whole(summary: dict[str, Any]) -> None:
+    """A server of 0.9.0 omits rows of a retried write, and of a large result in a transaction."""
+    if summary.get("truncated"):
+        raise Truncated(summary["bound"])

@@ -2,6 +2,7 @@
 
 """Base of the client: its connection, its settings and raw requests."""
 
+import sys
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import datetime
@@ -92,8 +93,8 @@ class Base:
 
         ``client.using(as_of=yesterday)`` reads a past snapshot.
         ``using(consistency="eventual")`` reads a server's local, possibly stale, state.
-        ``result_bytes_max`` limits a result of ``cypher`` that exceeds the server's size limit;
-        with 0, such a result stays truncated.
+        ``result_bytes_max`` limits the JSON that ``cypher`` collects of a large read; 0 means no
+        limit.
         """
         given = {
             "consistency": consistency,
@@ -105,7 +106,7 @@ class Base:
         other._timeout_s = self._timeout_s if timeout_s is None else timeout_s
         other._has_timeout = self._has_timeout or timeout_s is not None
         if result_bytes_max is not None:
-            other._result_bytes_max = result_bytes_max
+            other._result_bytes_max = result_bytes_max or sys.maxsize
         return other
 
     def request(

@@ -26,6 +26,7 @@ from kotoba_client.errors import (
     NotFound,
     PasswordChangeRequired,
     ProblemError,
+    ResultLost,
     Unreachable,
     error_of_answer,
 )
@@ -183,6 +184,8 @@ class Connection:
                 why = problem = _problem(response)
                 if isinstance(problem, HistoryLost):
                     self.session = ""
+                if isinstance(problem, ResultLost):
+                    self._see({SESSION: problem.problem.timestamp or ""})
                 pause_s = attempts.refused(problem, monotonic())
             if self._on_retry is not None and self.cluster.knows(place.url):
                 self._on_retry(why)

@@ -4,16 +4,13 @@
 
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
 from typing import Any
 
-from msgspec.structs import force_setattr
-
 from kotoba_client._sync.base import Base
-from kotoba_client._sync.cypher_lines import cypher_lines
+from kotoba_client._sync.cypher_lines import cypher_lines, table_of
 from kotoba_client.cypher import Table, parameters_to_json, row_from_json
 from kotoba_client.error_positions import position_text
-from kotoba_client.errors import ProblemError, Timeout, TooLarge, Truncated
+from kotoba_client.errors import ProblemError
 from kotoba_client.routing import Request, new_key
 
 __all__ = ["Statements"]
@@ -36,24 +33,12 @@ class Statements(Base):
 
         It may run for ``timeout_s`` if that was given, else for the server's default of a minute.
 
-        A read that exceeds the server's size limit runs again as a stream, which gives all rows
-        from one snapshot. Beyond the ``result_bytes_max`` of :meth:`using`, it stays truncated.
+        The result has all rows. A read beyond the ``result_bytes_max`` of :meth:`using` raises
+        Truncated. ResultLost means that a write has committed, but its rows are gone.
         """
-        request = self._statement(statement, parameters, idempotency_key)
+        request = self._statement(statement, parameters, idempotency_key, self._result_bytes_max)
         with _showing_position(statement):
-            table = self._answer(request, Table)
-        if table.bound != "bytes" or not self._result_bytes_max:  # only a read has this bound
-            return table
-        whole = replace(request, streamed=True, collected_bytes_max=self._result_bytes_max)
-        try:
-            return self._answer(whole, Table)
-        except Truncated as error:
-            force_setattr(table, "bound", error.bound)
-        except TooLarge as error:
-            force_setattr(table, "bound", error.problem.name or table.bound)
-        except Timeout:
-            force_setattr(table, "bound", "timeout_ms")
-        return table
+            return table_of((self.ask(request)).content)
 
     def cypher_rows(
         self,
@@ -69,7 +54,7 @@ class Statements(Base):
         """
         request = self._statement(statement, parameters, idempotency_key)
         with _showing_position(statement):
-            lines = cypher_lines(self.ask(replace(request, streamed=True)))
+            lines = cypher_lines(self.ask(request))
         try:
             columns: list[str] = []
             for line in lines:
@@ -77,8 +62,6 @@ class Statements(Base):
                     yield dict(zip(columns, row_from_json(line), strict=True))
                 elif "columns" in line:
                     columns = line["columns"]
-                elif line["truncated"]:
-                    raise Truncated(line["bound"])
         finally:
             lines.close()
 
@@ -99,7 +82,11 @@ class Statements(Base):
         self._connection.use_password(user, new_password)
 
     def _statement(
-        self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None
+        self,
+        statement: str,
+        parameters: Mapping[str, Any] | None,
+        idempotency_key: str | None,
+        collected_bytes_max: int = 0,
     ) -> Request:
         given = parameters_to_json(parameters)
         return Request(
@@ -108,6 +95,8 @@ class Statements(Base):
             body={"statement": statement, "parameters": given, **self._reading},
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
+            streamed=True,
+            collected_bytes_max=collected_bytes_max,
             statement_timeout="client" if self._has_timeout else "server",
             open_ended=True,
         )
