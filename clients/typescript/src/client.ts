@@ -58,6 +58,8 @@ import type {
 } from "./schema.js";
 
 const TIMEOUT_MS = 30_000;
+/** Its JavaScript values take several times as much memory. */
+const RESULT_BYTES_MAX = 256 << 20;
 
 /** Plain words, in which nothing is an operator; a query in Lucene's syntax; or a vector. */
 export type Search = { readonly limit?: number } & (
@@ -92,6 +94,8 @@ export interface Settings {
    * statement, which otherwise has the server's default of a minute.
    */
   readonly timeoutMs?: number;
+  /** The JSON that `cypher` collects of a large read. The default is 256 MiB; 0 means no limit. */
+  readonly resultBytesMax?: number;
   /** Aborts calls, which throw its reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal;
 }
@@ -195,7 +199,10 @@ export class Client {
 
   /**
    * Runs a Cypher statement as one transaction. `$name` refers to a parameter. A statement that
-   * writes is applied only once, even if it is retried. Check `truncated` on large results.
+   * writes is applied only once, even if it is retried.
+   *
+   * The result has all rows. A read beyond `resultBytesMax` throws `Truncated`. `ResultLost` means
+   * that a write has committed, but its rows are gone.
    *
    * An invalid statement throws `InvalidRequest`, whose `problem.cypher` gives the position.
    */
@@ -210,8 +217,11 @@ export class Client {
       timeoutIn: "body",
       statementTimeout: this.#options.timeoutMs === undefined ? "server" : "client",
       isOpenEnded: true,
+      collectedBytesMax: (this.#options.resultBytesMax ?? RESULT_BYTES_MAX) || Infinity,
     };
-    return tableOf((await this.#ask(request)) as CypherAnswer);
+    const answer = (await this.#ask(request)) as CypherAnswer;
+    if (answer.truncated) throw new Truncated(answer.bound); // a retried write on a server of 0.9.0
+    return tableOf(answer);
   }
 
   /**

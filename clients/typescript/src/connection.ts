@@ -7,6 +7,7 @@ import {
   type Credentials,
   credentialsOf,
 } from "./credentials.js";
+import { collected, NDJSON } from "./cypher-lines.js";
 import { databasePath, pathIn } from "./database-paths.js";
 import {
   Forbidden,
@@ -15,6 +16,8 @@ import {
   NotFound,
   PasswordChangeRequired,
   type ProblemError,
+  ResultLost,
+  Truncated,
   Unreachable,
 } from "./errors.js";
 import { fromJson, toJson } from "./json.js";
@@ -59,6 +62,8 @@ export interface Request extends Routed {
    * knows how long a Cypher statement may take, and a disconnect would stop it halfway.
    */
   readonly isOpenEnded?: boolean;
+  /** Set to ask for a Cypher result as a stream, and to collect so many bytes of it at most. */
+  readonly collectedBytesMax?: number;
 }
 
 /** The timeout and abort signal of a call. */
@@ -212,10 +217,11 @@ export class Connection {
       : after(place.answerMs + ON_THE_WAY_MS + parsingMs);
     try {
       return await watched(watchdog, signal, async (signal) =>
-        this.#read(await this.#fetch(urlAt(request, place), { ...init, signal })),
+        this.#read(await this.#fetch(urlAt(request, place), { ...init, signal }), request),
       );
     } catch (cause) {
       signal?.throwIfAborted();
+      if (cause instanceof Truncated) throw cause;
       const error = unreachable(place.url, cause);
       const code = codeOf(cause);
       if (/CERT|SIGNATURE/.test(code)) throw error; // a retry would not be trusted either
@@ -252,22 +258,38 @@ export class Connection {
     if (this.session) headers.set(SESSION, this.session);
     if (request.idempotencyKey !== undefined)
       headers.set("Idempotency-Key", request.idempotencyKey);
+    if (request.collectedBytesMax) headers.set("Accept", NDJSON);
     if (request.body === undefined) return { method: request.method, headers, body: null };
     headers.set("Content-Type", "application/json");
     const timeout = request.timeoutIn === "body" ? { timeout_ms: place?.answerMs } : {};
     return { method: request.method, headers, body: toJson({ ...request.body, ...timeout }) };
   }
 
-  async #read(response: Response): Promise<Failure | { readonly document: unknown }> {
-    const text = await response.text();
-    if (response.ok) {
-      const session = response.headers.get(SESSION) ?? "";
-      if (session > this.session) this.session = session;
-      return { document: isJson(response) ? fromJson(text) : text };
+  async #read(
+    response: Response,
+    { collectedBytesMax }: Request,
+  ): Promise<Failure | { readonly document: unknown }> {
+    if (!response.ok) {
+      const retryAfterMs = (Number(response.headers.get("Retry-After")) || 0) * 1_000;
+      return this.#failure(errorIn(response, await response.text()), retryAfterMs);
     }
-    const error = errorIn(response, text);
+    this.#see(response.headers.get(SESSION));
+    if (collectedBytesMax && !isJson(response)) {
+      const document = await collected(response, collectedBytesMax);
+      return "error" in document ? this.#failure(errorOf(document.error), 0) : { document };
+    }
+    const text = await response.text();
+    return { document: isJson(response) ? fromJson(text) : text };
+  }
+
+  #failure(error: ProblemError, retryAfterMs: number): Failure {
     if (error instanceof HistoryLost) this.session = "";
-    return { error, retryAfterMs: (Number(response.headers.get("Retry-After")) || 0) * 1_000 };
+    if (error instanceof ResultLost) this.#see(error.problem.timestamp);
+    return { error, retryAfterMs };
+  }
+
+  #see(timestamp: string | null | undefined): void {
+    if (timestamp && timestamp > this.session) this.session = timestamp;
   }
 }
 

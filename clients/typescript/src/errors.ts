@@ -12,6 +12,7 @@
  *         ├── Unauthorized, Forbidden (and its subclass PasswordChangeRequired)
  *         ├── HistoryCollected, HistoryLost
  *         ├── ReadOnly, TargetFailed, BackupDamaged
+ *         ├── ResultLost            a statement has committed, but its rows are gone
  *         ├── Internal
  *         └── RetryError            a transient error that outlasted the retries
  *             ├── Conflict, NotLeader, NoLeader, Unavailable, Overloaded, RateLimited, StorageFull
@@ -20,7 +21,7 @@
  * A call aborted by the caller's AbortSignal throws the signal's reason, as `fetch` does.
  */
 
-import type { Problem } from "./schema.js";
+import type { CypherAnswer, Problem } from "./schema.js";
 
 /** Base class of all client errors. */
 export class KotobaError extends Error {
@@ -44,10 +45,19 @@ export class Unreachable extends KotobaError {}
  * Narrow the query to get a complete result.
  */
 export class Truncated extends KotobaError {
-  constructor(readonly bound: string | null) {
-    super(`the result was truncated by this limit: ${bound}`);
+  constructor(
+    readonly bound: string | null,
+    /** The first rows of a Cypher result that exceeds `resultBytesMax`. */
+    readonly partial?: Pick<CypherAnswer, "columns" | "rows">,
+  ) {
+    super(`the result was truncated by this limit: ${bound}${ADVICE[bound ?? ""] ?? ""}`);
   }
 }
+
+const ADVICE: Record<string, string> = {
+  resultBytesMax: "; return less, or raise this client's limit with using({ resultBytesMax })",
+  remembered: "; the statement was committed, so do not run it again",
+};
 
 /**
  * A server returned an error response, whose fields are in `problem`. This class is thrown directly
@@ -120,6 +130,9 @@ export class ReadOnly extends ProblemError {}
 
 /** The backup is corrupt: the target's contents differ from what was written. */
 export class BackupDamaged extends ProblemError {}
+
+/** The statement committed at `problem.timestamp`, but its rows are gone. Do not repeat it. */
+export class ResultLost extends ProblemError {}
 
 /** An internal server error. Search the server log for `problem.id`. */
 export class Internal extends ProblemError {}

@@ -207,9 +207,11 @@ export interface paths {
          * @description A read-only statement sees one snapshot. A statement that writes is one transaction.
          *
          *     Reads need the role `reader`, writes `writer`, and changes to indexes and constraints `admin`.
+         *     A large result of a read is streamed. If it fails after the first rows, the document is left
+         *     unfinished, a line `{"error": <problem>}` follows, and the connection is closed.
+         *
          *     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
-         *     and one for the summary. A large result of a read is then streamed instead of truncated. If it
-         *     fails after the first rows, the last line is `{"error": <problem>}` instead of the summary.
+         *     and one for the summary, or else for that error.
          *
          *     With `Accept: application/vnd.apache.arrow.stream` the response is an Arrow IPC stream, and a
          *     large result is streamed too. The last record batch is empty, and its metadata has the key
@@ -3056,12 +3058,12 @@ export interface components {
             rows: components["schemas"]["CypherValue"][][];
             /**
              * Truncated
-             * @description There are more rows than these.
+             * @description Always false: a result is whole, or an error.
              */
             truncated: boolean;
             /**
              * Bound
-             * @description The limit that truncated the rows.
+             * @description Always null.
              */
             bound: string | null;
             /**
@@ -5160,6 +5162,12 @@ export interface components {
              */
             committed?: number;
             /**
+             * Timestamp
+             * @description With `result_lost`: the time of the commit.
+             * @example 1795447000123.00000
+             */
+            timestamp?: string;
+            /**
              * In Doubt
              * Format: int64
              * @description Further batches whose commit has an unknown outcome.
@@ -5184,7 +5192,7 @@ export interface components {
             [key: string]: unknown;
         };
         /** @enum {string} */
-        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "constraint_violated" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "password_change_required" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
+        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "constraint_violated" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "password_change_required" | "precondition_failed" | "rate_limited" | "read_only" | "result_lost" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
         /**
          * @example {
          *       "age": 30,
@@ -5767,7 +5775,7 @@ export interface components {
             hits: components["schemas"]["SearchHit"][];
             /**
              * Truncated
-             * @description The size limit of a result omitted some hits.
+             * @description Always false: too large a result is an error.
              */
             truncated: boolean;
             /**
@@ -7884,7 +7892,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `history_collected`: History collected; `history_lost`: History lost */
+            /** @description `result_lost`: Committed, but the result is lost; `history_collected`: History collected; `history_lost`: History lost */
             410: {
                 headers: {
                     [name: string]: unknown;
@@ -16878,7 +16886,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `history_collected`: History collected; `history_lost`: History lost */
+            /** @description `result_lost`: Committed, but the result is lost; `history_collected`: History collected; `history_lost`: History lost */
             410: {
                 headers: {
                     [name: string]: unknown;

@@ -1,8 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Client, isEdge, isNode, isPath, type Path, Truncated } from "kotoba-client";
-import { cluster, lost, ok } from "./cluster.js";
+import {
+  Client,
+  isEdge,
+  isNode,
+  isPath,
+  InvalidRequest,
+  type Path,
+  ResultLost,
+  Truncated,
+} from "kotoba-client";
+import { cluster, lost, ok, problem } from "./cluster.js";
 
 const node = { cid: "a", labels: [], properties: {} };
 const typed = (kind: string, content: unknown) => ({ "/": { [kind]: content } });
@@ -46,6 +55,53 @@ test("a statement is sent again under the same key", async () => {
     asked[1].body,
     /"a":\[{"\/":{"float":"-Infinity"}},1152921504606846976\],"b":{"\/":{"bytes":"AA"}}/,
   );
+});
+
+/** A response in NDJSON that arrives three bytes at a time. */
+function streamed(...lines: unknown[]): () => Response {
+  const text = [{ columns: ["n"] }, ...lines].map((line) => `${JSON.stringify(line)}\n`).join("");
+  const bytes = new TextEncoder().encode(text);
+  return () => {
+    const body = new ReadableStream<Uint8Array>({
+      start(controller) {
+        for (let at = 0; at < bytes.length; at += 3) controller.enqueue(bytes.slice(at, at + 3));
+        controller.close();
+      },
+    });
+    return new Response(body, { headers: { "Content-Type": "application/x-ndjson" } });
+  };
+}
+
+const summary = { truncated: false, bound: null, statistics: {} };
+
+test("a stream is collected, and starts again if it breaks off", async () => {
+  const { fetch, asked } = cluster(streamed([0]), streamed(["言葉\n"], [2], summary));
+  const table = await new Client(["a:1", "b:1"], { fetch }).cypher("RETURN");
+  assert.deepEqual([table, table.columns], [[{ n: "言葉\n" }, { n: 2 }], ["n"]]);
+  assert.equal(asked[0].headers.get("Accept"), "application/x-ndjson");
+});
+
+test("a result that lacks rows throws, and is not retried", async () => {
+  const error = { status: 422, code: "invalid_request", detail: "/ by zero" };
+  const cases = [
+    [streamed([1], { error }), InvalidRequest],
+    [streamed({ ...summary, truncated: true, bound: "remembered" }), /was committed/],
+    [problem(410, "result_lost"), ResultLost],
+  ] as const;
+  for (const [reply, expected] of cases) {
+    const { fetch, asked } = cluster(reply);
+    await assert.rejects(new Client("a:1", { fetch }).cypher("RETURN"), expected);
+    assert.equal(asked.length, 1);
+  }
+});
+
+test("a read beyond the limit of the client throws, with its first rows", async () => {
+  const client = new Client("a:1", { fetch: cluster(streamed([1], [2], [3], summary)).fetch });
+  await assert.rejects(client.using({ resultBytesMax: 24 }).cypher("RETURN"), {
+    name: "Truncated",
+    partial: { columns: ["n"], rows: [[1], [2]] },
+  });
+  assert.equal((await client.using({ resultBytesMax: 0 }).cypher("RETURN")).length, 3);
 });
 
 test("the first attempt of a statement gets the whole timeout", async () => {

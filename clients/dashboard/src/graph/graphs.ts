@@ -49,7 +49,7 @@ export async function edgesBetween(
         { some: cidsOf(some), all: cidsOf(all) },
       );
     const edges = rows.slice(0, EDGES_MAX).map(({ r }) => r);
-    if (rows.length <= EDGES_MAX && !rows.truncated) return { edges };
+    if (rows.length <= EDGES_MAX) return { edges };
     return {
       edges,
       warning: `Only ${number(edges.length)} of the relationships between these nodes are drawn.`,

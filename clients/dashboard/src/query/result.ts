@@ -1,6 +1,7 @@
 /** The result of one statement, command or JSON query, as a table. */
 
 import {
+  type CypherAnswer,
   type CypherNotification,
   type Entity,
   isEdge,
@@ -9,6 +10,7 @@ import {
   type PlanStep,
   type Table,
 } from "kotoba-client";
+import { tableOf } from "kotoba-client/cypher";
 import { usedDatabase } from "../cypher/use-clause.js";
 import { number } from "../parts.js";
 
@@ -27,7 +29,7 @@ export interface Result {
 }
 
 export function resultOf(statement: string, table: Table): Result {
-  const { columns, truncated, statistics, plan, notifications } = table;
+  const { columns, statistics, plan, notifications } = table;
   const changes = changesOf(table);
   return {
     statement,
@@ -35,11 +37,20 @@ export function resultOf(statement: string, table: Table): Result {
     columns,
     rows: table,
     changes,
-    truncated,
     statistics,
     plan,
     notifications,
   };
+}
+
+/** Returns the result for the first rows of a read that was stopped. */
+export function previewOf(
+  statement: string,
+  first: Pick<CypherAnswer, "columns" | "rows">,
+): Result {
+  const [{ columns }, rows] = [first, tableOf<Result["rows"][number]>(first as CypherAnswer)];
+  const database = usedDatabase(statement);
+  return { statement, database, columns, rows, changes: "", truncated: true };
 }
 
 /** Returns a text such as `1.5 ms, 20 read`, or an empty one for a command. */

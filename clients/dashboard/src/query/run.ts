@@ -1,7 +1,7 @@
 /** Runs the editor's script: one transaction per statement, up to the first error. */
 
 import { batch } from "@preact/signals";
-import { type Client, type Graph, KotobaError, ProblemError } from "kotoba-client";
+import { type Client, type Graph, KotobaError, ProblemError, Truncated } from "kotoba-client";
 import { clientOf, pageDatabase } from "../client.js";
 import { offsetOf, type Statement, statementsIn } from "../cypher/script.js";
 import { countAll } from "../graph/contents.js";
@@ -15,7 +15,7 @@ import { runCommand } from "./commands.js";
 import { remember } from "./history.js";
 import { isJson, runJson } from "./json-query.js";
 import { valuesFor } from "./parameters.js";
-import { entitiesIn, isGraph, type Result, resultOf } from "./result.js";
+import { previewOf, entitiesIn, isGraph, type Result, resultOf } from "./result.js";
 import {
   editorDatabase,
   load,
@@ -100,10 +100,19 @@ async function runAll(
   return { done, notes };
 }
 
+/** Only so much of a large read is shown, and marked as truncated. */
+const PREVIEW_BYTES = 32 << 20;
+
 async function execute(db: Client, statement: string): Promise<Result | undefined> {
   if (isJson(statement)) return runJson(db, statement);
   if (statement.startsWith(":")) return runCommand(db, statement);
-  return resultOf(statement, await db.cypher(statement, valuesFor(statement)));
+  try {
+    const limited = db.using({ resultBytesMax: PREVIEW_BYTES });
+    return resultOf(statement, await limited.cypher(statement, valuesFor(statement)));
+  } catch (error) {
+    if (error instanceof Truncated && error.partial) return previewOf(statement, error.partial);
+    throw error;
+  }
 }
 
 /** The result whose graph is being fetched, or was fetched last. */
