@@ -12,7 +12,7 @@ from cluster_core.common.cypher_names import backticked
 from kotoba_server.cli.commands.tables import print_rows
 from kotoba_server.cli.commands.views import table
 
-__all__ = ["literal", "print_answer", "quoted_name"]
+__all__ = ["literal", "print_answer", "print_table", "quoted_name"]
 
 _PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
@@ -25,13 +25,16 @@ _MEASURES: Final = {
 }
 
 
-def print_answer(console: Console, answer: dict[str, Any], saved_rows: int = 0) -> None:
-    """Print a response of ``POST /v1/cypher``, of which ``saved_rows`` went to a file instead."""
-    columns, rows = answer["columns"], answer["rows"]
+def print_table(console: Console, columns: list[str], rows: list[list[Any]]) -> None:
     if rows:
         cells = [dict(zip(columns, map(_cell, row), strict=True)) for row in rows]
         print_rows(console, cells, columns)
         console.print()
+
+
+def print_answer(console: Console, answer: dict[str, Any], saved_rows: int = 0) -> None:
+    """Print a response of ``POST /v1/cypher``, of which ``saved_rows`` were written before."""
+    print_table(console, answer["columns"], rows := answer["rows"])
     if "plan" in answer:
         _print_plan(console, answer["plan"])
         console.print()
@@ -47,8 +50,6 @@ def _summary(answer: dict[str, Any], count: int) -> Iterator[str]:
         yield f"{count:,} row{'s' * (count != 1)}"
     elif not changes:
         yield "nothing changed"
-    if answer["truncated"]:
-        yield f"more exist ({answer['bound']} was reached)"
     for name, number in changes.items():
         what, _, how = name.replace("system_", "system ").partition("_")
         one = {"properties": "property", "indexes": "index"}.get(what, what[:-1])

@@ -24,9 +24,9 @@ from kotoba_client import (
 )
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.error_positions import pointer
-from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.exports.targets import STDOUT, Target
-from kotoba_server.cli.shell.formatting import literal, print_answer
+from kotoba_server.cli.shell.formatting import literal, print_answer, print_table
 from kotoba_server.cli.shell.parameters import (
     is_expression,
     parameters_of_expression,
@@ -70,6 +70,10 @@ typed before, Ctrl-C drops a statement, Ctrl-D leaves.
 """
 _BATCH_ROWS: Final = 4_096
 _BATCH_BYTES: Final = 1 << 20
+_PRINTED_BYTES: Final = 32 << 20
+"""A larger result is printed in parts as it arrives, and so may precede an error."""
+_ROWS_BEGIN: Final = b'{\n  "rows": ['
+_ROWS_END: Final = b"\n  ]\n}"
 
 
 class Runner:
@@ -162,11 +166,20 @@ class Runner:
         return answer
 
     def _print_result(self, statement: Statement) -> None:
-        answer = self._result(statement)
+        self._current, output = statement, console(stderr=self._is_saving)
+        with closing(self._lines(statement.text, self.transaction.request_fields())) as lines:
+            answer, printed = {**next(lines), "rows": []}, 0
+            for rows in _row_batches(lines, answer, sys.maxsize, _PRINTED_BYTES):
+                if answer["rows"] and self._as_json:
+                    _print_json_part(answer, is_first=not printed, is_last=False)
+                else:
+                    print_table(output, answer["columns"], answer["rows"])
+                printed, answer["rows"] = printed + len(answer["rows"]), rows
+        self.transaction.observe(answer)
         if self._as_json:
-            print_json(answer)
+            _print_json_part(answer, is_first=not printed, is_last=True)
         else:
-            _show(console(stderr=self._is_saving), answer, statement)
+            _show(output, answer, statement, printed)
 
     def _fail(self, error: KotobaError) -> int:
         """Print the error, end the transaction, and return the exit code."""
@@ -226,8 +239,6 @@ class Runner:
 
     def _evaluate(self, expression: str) -> Any:
         answer = self._result(Statement(f"RETURN ({expression}\n) AS value", self._current.line))
-        if len(answer["rows"]) != 1:
-            raise Misused("the value of the parameter is too large")
         return answer["rows"][0][0]
 
     def _print_schema(self) -> None:
@@ -261,6 +272,16 @@ def _show(
     print_answer(output, answer, saved_rows)
     for notification in answer.get("notifications", ()):
         print(_notice(notification, statement), file=sys.stderr)
+
+
+def _print_json_part(answer: dict[str, Any], *, is_first: bool, is_last: bool) -> None:
+    """Print the rows of ``answer`` as a part of one indented document."""
+    fields = dict(answer) if is_last else {"columns": answer["columns"], "rows": answer["rows"]}
+    if not is_first:
+        del fields["columns"]
+    text = orjson.dumps(fields, option=orjson.OPT_INDENT_2)
+    text = text if is_first else b"," + text.removeprefix(_ROWS_BEGIN)
+    print((text + b"\n" if is_last else text.removesuffix(_ROWS_END)).decode(), end="")
 
 
 def _is_exit(statement: Statement) -> bool:
@@ -312,7 +333,7 @@ class _Saved:
 
 
 def _save_result(lines: Iterator[Any], target: Target, stream: BinaryIO) -> _Saved:
-    """Write the rows of a decoded NDJSON response. Raises CommandFailed if some are missing."""
+    """Write the rows of a decoded NDJSON response."""
     from kotoba_server.cli.exports.results import write_result
     from kotoba_server.importer.progress import metered
 
@@ -321,20 +342,19 @@ def _save_result(lines: Iterator[Any], target: Target, stream: BinaryIO) -> _Sav
 
     def batches() -> Iterator[list[list[Any]]]:
         meter.begin("reading", None)
-        for rows in _row_batches(lines, saved.answer):
+        for rows in _row_batches(lines, saved.answer, _BATCH_ROWS, _BATCH_BYTES):
             yield rows
             saved.row_count += len(rows)
             meter.advance(saved.row_count, len(rows))
-        if saved.answer["truncated"]:
-            why = f"the statement ran, but its result was truncated ({saved.answer['bound']})"
-            raise CommandFailed(f"{why}; read the rows with a statement that does not write")
 
     with metered(quiet=target.name == STDOUT and stream.isatty()) as meter:
         saved.notes += write_result(target, stream, columns, batches(), meter)
     return saved
 
 
-def _row_batches(lines: Iterator[Any], summary: dict[str, Any]) -> Iterator[list[list[Any]]]:
+def _row_batches(
+    lines: Iterator[Any], summary: dict[str, Any], rows_max: int, bytes_max: int
+) -> Iterator[list[list[Any]]]:
     """Group the rows, and add the last line to ``summary``."""
     rows, size = [], 0
     for line in lines:
@@ -343,7 +363,7 @@ def _row_batches(lines: Iterator[Any], summary: dict[str, Any]) -> Iterator[list
             continue
         rows.append(line)
         size += len(orjson.dumps(line))
-        if len(rows) == _BATCH_ROWS or size >= _BATCH_BYTES:
+        if len(rows) == rows_max or size >= bytes_max:
             yield rows
             rows, size = [], 0
     if rows:
