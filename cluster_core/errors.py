@@ -35,6 +35,7 @@
     │   ├── StorageFull           507
     │   └── ReadOnly              403  the cluster is a standby, or is fenced
     ├── OutcomeUnknown            504  retry with the same Idempotency-Key
+    ├── ResultLost                410  a statement has committed, but its rows are gone
     ├── Unreachable               503  no response from an address (internal)
     │   └── NoNode                503  the response is not from a peer (internal)
     ├── Refused                   409  a server refuses a peer (internal)
@@ -88,6 +89,7 @@ __all__ = [
     "RefusedBefore",
     "Refusing",
     "RequestError",
+    "ResultLost",
     "RetryError",
     "StorageDamaged",
     "StorageFailed",
@@ -372,6 +374,16 @@ class OutcomeUnknown(KotobaError):
     """Ends a detail. The APIs without that header leave it out."""
 
 
+class ResultLost(KotobaError):
+    """A statement has committed at ``timestamp``, but its rows cannot be delivered."""
+
+    code = "result_lost"
+    status = 410
+    title = "Committed, but the result is lost"
+    PREAMBLE = "The statement was committed, but its result is lost: "
+    """Begins the detail, also in Neo4j's protocols, which have no such code."""
+
+
 class Unreachable(KotobaError):
     code = "unavailable"
     status = 503
@@ -503,6 +515,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         StorageFull,
         ReadOnly,
         OutcomeUnknown,
+        ResultLost,
         Refused,
         KeyMoved,
         Outdated,

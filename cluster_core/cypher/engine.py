@@ -36,7 +36,7 @@ from cluster_core.cypher.prepared.execution import Execution, exceeds_memory, ru
 from cluster_core.cypher.prepared.offloading import in_thread_if_long
 from cluster_core.cypher.prepared.query import LIFTED_DIVISOR, PreparedQuery
 from cluster_core.cypher.runtime.context import ExecutionContext
-from cluster_core.cypher.statements import Program, Table
+from cluster_core.cypher.statements import Program, Streaming, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, TooLarge
@@ -187,7 +187,7 @@ class _QueryProgram(PreparedQuery):
         function_context: FunctionContext,
         governor: ResourceGovernor,
         *,
-        stream: bool = False,
+        stream: Streaming = False,
     ) -> Table:
         parameters = {**parameters, **self.lifted} if self.lifted else parameters
         if self.mode != "explain":
@@ -202,7 +202,7 @@ class _QueryProgram(PreparedQuery):
             stats = await store.graph_stats(variant.labels, variant.types)
         if not (skewed := self.skewed and stats and self.skewed.under(stats)):
             choice = await choose_engine(variant, store, stats, self.limits)
-            stream = stream and self.access == "read" and bool(self.columns)
+            stream = self.access == "read" and bool(self.columns) and stream
             execution = Execution(self, variant, stream)
             if self.mode == "explain":
                 table = await execution.explain(choice, parameters)

@@ -33,6 +33,7 @@ __all__ = [
     "Program",
     "ResultStream",
     "Statement",
+    "Streaming",
     "Table",
     "Traits",
 ]
@@ -40,6 +41,10 @@ __all__ = [
 Access = Literal["read", "write", "schema"]
 """The access mode of a statement. "schema" also stands for users, roles and databases."""
 Execution = Literal["columns", "rows", "both"]
+Streaming = bool | Literal["overflow"]
+"""Whether the result of a read may come in parts. With "overflow", it does only if it exceeds
+``query_bytes_max``, so that a smaller one is retried and fails as a whole.
+"""
 
 
 class PlanStep(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,8 +69,6 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
     columns: Sequence[str]
     rows: list[list[Datum]]
-    bound: str | None = None
-    """The limit that truncated the rows of a read-only statement."""
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
@@ -152,11 +155,11 @@ class Program(Protocol):
         function_context: FunctionContext,
         governor: ResourceGovernor,
         *,
-        stream: bool = False,
+        stream: Streaming = False,
     ) -> Table:
         """Execute the statement. The caller cancels it on timeout.
 
-        With ``stream``, a large result of a read comes in parts and is not truncated.
+        With ``stream``, a large result of a read comes in parts instead of being refused.
         Raises CypherError, TooLarge and the errors of the store.
         """
         ...
@@ -204,6 +207,7 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     system_updates: int = 0
     """1 if an administration command changed anything."""
     bound: str | None = None
+    """Always None, since no limit cuts a result short. JSON queries have the same field."""
     plan: PlanStep | None = None
     scanned: int = 0
     elapsed_ms: float = 0.0
@@ -245,9 +249,7 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
 
     def _preview(self) -> Preview:
         counters = msgspec.structs.asdict(self.effects) | {"system_updates": self.system_updates}
-        return preview(
-            self.columns, self.rows, truncated=self.truncated, counters=counters, stored=_stored
-        )
+        return preview(self.columns, self.rows, truncated=False, counters=counters, stored=_stored)
 
 
 def _stored(value: Datum) -> Datum:

@@ -29,7 +29,13 @@ from cluster_core.facade.base import FacadeBase, invalid_argument
 
 if TYPE_CHECKING:
     from cluster_core.coordinator.statements.execution.statements import Statements
-    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction, Statement
+    from cluster_core.cypher.statements import (
+        Access,
+        CypherResult,
+        CypherTransaction,
+        Statement,
+        Streaming,
+    )
     from cluster_core.cypher.values import Datum
 
 __all__ = ["CypherApi"]
@@ -102,7 +108,7 @@ class CypherApi(FacadeBase):
         principal: str = "",
         timeout_ms: int | None = None,
         integer_ids: bool = False,
-        stream: bool = False,
+        stream: Streaming = False,
         client: ClientInfo | None = None,
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
@@ -115,8 +121,12 @@ class CypherApi(FacadeBase):
 
         With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
 
-        With ``stream``, a large result of a read is not truncated but returned in parts; see
-        ``CypherResult.rest``. The time between the parts does not count against the timeout.
+        A result above ``query_bytes_max`` raises TooLarge, and nothing is committed. With
+        ``stream``, that of a read comes in parts instead; see ``CypherResult.rest``. The time
+        between the parts does not count against the timeout.
+
+        ResultLost is raised if a write has committed under ``idempotency_key`` before, and its rows
+        were too large to keep.
 
         ``client`` identifies the caller in :meth:`running_transactions`.
         """
@@ -164,7 +174,7 @@ class CypherApi(FacadeBase):
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
         integer_ids: bool = False,
-        stream: bool = False,
+        stream: Streaming = False,
         client: ClientInfo | None = None,
         isolation: IsolationLevel | None = None,
         as_of: Timestamp | None = None,

@@ -40,7 +40,7 @@ class SearchApi(CypherApi):
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
         (Lucene syntax) and ``vector``. The other arguments are as in :meth:`execute_cypher`.
-        Raises NotFound if there is no such index.
+        Raises NotFound if there is no such index, and TooLarge if the hits are too large.
         """
         from cluster_core.cypher.errors import ProcedureCallFailed
         from cluster_core.search.text import escape_query
@@ -69,7 +69,7 @@ class SearchApi(CypherApi):
             raise InvalidRequest(error.detail, errors=[mistake]) from None
         return SearchResult(
             hits=[SearchHit(element.record, score) for element, score in result.rows],
-            truncated=result.truncated,
+            truncated=False,
             timestamp=result.timestamp,
             session=result.session,
             consistency=result.consistency,

@@ -10,6 +10,9 @@
 
 A request has one chunk in flight, so a large body cannot fill the queue that Raft shares. Nothing
 is retried, so a request runs at most once. Only the gateways interpret the bytes.
+
+The entry server collects a response, unless its chunks carry its head. It then relays each to the
+client before it asks for the next, so a stream may have any length.
 """
 
 import asyncio
@@ -42,8 +45,10 @@ REQUEST_S_MAX: Final = 7 * 86_400.0
 
 Read = Callable[[], Awaitable[bytes]]
 """Waits for the next event of the client: a chunk of its body, or its disconnection."""
-Write = Callable[[bytes], Awaitable[None]]
-"""Sends a chunk of the response body as one frame, and waits until it has arrived."""
+Write = Callable[[bytes, bytes], Awaitable[None]]
+"""Sends a chunk of the response body as one frame, and waits until it has arrived. The second
+argument is the head of a streamed response, or else empty.
+"""
 
 
 class TransactionOwner(Protocol):
@@ -52,13 +57,17 @@ class TransactionOwner(Protocol):
     def holds(self, transaction: str) -> bool: ...
 
     async def respond(self, head: bytes, read: Read, write: Write) -> tuple[bytes, bytes] | None:
-        """Return the response's head and last chunk, or None if ``read`` or ``write`` failed."""
+        """Return the response's head and last chunk, or None if it is incomplete."""
         ...
 
 
 class _Chunk(msgspec.Struct, array_like=True, frozen=True):
     request: int
     data: bytes
+
+
+class _ResponseChunk(_Chunk, frozen=True):
+    head: bytes = b""
 
 
 class _Reply(msgspec.Struct, array_like=True, frozen=True):
@@ -68,6 +77,7 @@ class _Reply(msgspec.Struct, array_like=True, frozen=True):
 
 class _Pending(NamedTuple):
     read: Read
+    relay: Write
     response: bytearray
     bytes_max: int
 
@@ -75,7 +85,7 @@ class _Pending(NamedTuple):
 _HOLDS: Final = Method("forward.holds", TEXT, bool)
 _REQUEST: Final = Method("forward.request", _Chunk, _Reply, cancellable=True, probed=True)
 _READ: Final = Method("forward.read", int, RAW, cancellable=True, probed=True)
-_WRITE: Final = Method("forward.write", _Chunk, EMPTY, cancellable=True, probed=True)
+_WRITE: Final = Method("forward.write", _ResponseChunk, EMPTY, cancellable=True, probed=True)
 
 
 class Forwarding:
@@ -126,12 +136,15 @@ class Forwarding:
         return None
 
     async def forward(
-        self, owner: NodeId, head: bytes, read: Read, bytes_max: int
+        self, owner: NodeId, head: bytes, read: Read, relay: Write, bytes_max: int
     ) -> tuple[bytes, bytearray]:
-        """Return the owner's response. Only NoLeader means that the request was not executed."""
+        """Return the owner's response, without the chunks that ``relay`` has taken.
+
+        Only NoLeader means that the request was not executed.
+        """
         assert self._rpc is not None
         number, response = self._rpc.new_id(), bytearray()
-        self._pending[owner, number] = _Pending(read, response, bytes_max)
+        self._pending[owner, number] = _Pending(read, relay, response, bytes_max)
         try:
             reply = await self._rpc.call(
                 owner, _REQUEST, _Chunk(number, head), within(REQUEST_S_MAX)
@@ -144,8 +157,11 @@ class Forwarding:
     async def _serve_read(self, owner: NodeId, number: int) -> bytes:
         return await self._request(owner, number).read()
 
-    async def _serve_write(self, owner: NodeId, chunk: _Chunk) -> None:
+    async def _serve_write(self, owner: NodeId, chunk: _ResponseChunk) -> None:
         pending = self._request(owner, chunk.request)
+        if chunk.head:
+            await pending.relay(chunk.data, chunk.head)
+            return
         if len(pending.response) > pending.bytes_max:
             raise TooLarge("the forwarded response is too large", limit=pending.bytes_max)
         pending.response.extend(chunk.data)
@@ -168,8 +184,8 @@ class Forwarding:
         async def read() -> bytes:
             return await rpc.call(entry, _READ, head.request, deadline)
 
-        async def write(data: bytes) -> None:
-            await rpc.call(entry, _WRITE, _Chunk(head.request, data), deadline)
+        async def write(data: bytes, stream_head: bytes) -> None:
+            await rpc.call(entry, _WRITE, _ResponseChunk(head.request, data, stream_head), deadline)
 
         # The loss of the entry server must not interrupt a commit. It makes ``read`` fail instead.
         responding = spawn(self.local.respond(head.data, read, write), self._responding)

@@ -186,7 +186,7 @@ async def post(address, statement, **headers):
         return await http.post(url, json={"statement": statement}, headers=headers)
 
 
-async def test_ndjson_is_streamed_and_json_is_not(address):
+async def test_ndjson_is_streamed_sooner_than_json(address):
     streamed, whole = await post(address, NUMBERS, **LINES), await post(address, NUMBERS)
     columns, *rows, summary = map(json.loads, streamed.text.splitlines())
     assert (columns["columns"], rows) == (whole.json()["columns"], whole.json()["rows"])

@@ -211,7 +211,7 @@ class _EchoGateway:
         self, head: bytes, read: forwarding.Read, write: forwarding.Write
     ) -> tuple[bytes, bytes]:
         body = await read()
-        await write(body[:3])
+        await write(body[:3], b"")
         return head, body[3:]
 
 
@@ -219,7 +219,9 @@ async def _forward_a_request(world: World) -> None:
     async def forward(cluster: KotobaCluster) -> None:
         peer = await cluster.forwarding.find_owner("neo4j-transaction-1", None)
         body = partial(asyncio.sleep, 0, b"body")
-        response = await cluster.forwarding.forward(peer, b"head", body, bytes_max=1 << 20)
+        response = await cluster.forwarding.forward(
+            peer, b"head", body, relay=None, bytes_max=1 << 20
+        )
         assert response == (b"head", b"body")
 
     with pytest.MonkeyPatch.context() as patch:

@@ -85,3 +85,25 @@ def test_every_method_of_a_client_works_with_the_other_release(
     assert Path(report["file"]).is_relative_to(home)
     assert report["errors"] == {}
     assert report["uncalled"] == [], f"call these methods in {CALLS.name}"
+
+
+LARGE_RESULTS = """
+import sys
+from kotoba_client import Client, KotobaError
+with Client(sys.argv[1], api_key=sys.argv[2]) as db:
+    read = "UNWIND range(1, 4000) AS i RETURN i, $text"
+    assert [row["i"] for row in db.cypher(read, {"text": "x" * 10_000})] == [*range(1, 4001)]
+    write = "UNWIND range(1, 1500) AS i CREATE (:Once) RETURN i"
+    assert len(db.cypher(write, idempotency_key="once")) == 1500
+    try:
+        db.cypher(write, idempotency_key="once")
+    except KotobaError as error:
+        print(error)
+    assert db.find_nodes("Once").count() == 1500
+"""
+
+
+@pytest.mark.parametrize(("client", "server"), PAIRS)
+def test_a_client_of_the_other_release_loses_no_rows(sources, url_of, client, server):
+    program = ["env", python_path(sources[client]), sys.executable, "-P", "-c", LARGE_RESULTS]
+    assert b"was committed" in subprocess.check_output([*program, url_of(server), KEY])

@@ -18,7 +18,7 @@ from cluster_core.common.reports.tracing import is_traced
 from cluster_core.common.resources.memory import preempted
 from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
-from cluster_core.errors import KotobaError, Refusing, Terminated, Unavailable
+from cluster_core.errors import KotobaError, Refusing, ResultLost, Terminated, TooLarge, Unavailable
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import options_of
 from kotoba_server.bolt.failures import failure_of
@@ -358,7 +358,6 @@ class BoltHandler:
             if not (is_read and statement.program.columns):
                 raise
             return self._open(FailedResult(error.detached()), statement.program.columns, 0)
-        assert not result.truncated
         bookmark = None if transaction else bookmark_of(executor.options.session or 0)
         self._has_committed = executor.may_have_committed and transaction is None
         needs = statement.requirements
@@ -437,8 +436,12 @@ class BoltHandler:
     async def _stream_values(self, rows: Iterator[object]) -> None:
         bytes_max = self._database.config.limits.cypher_response_bytes_max
         while True:
-            for _ in pack(self._records(rows), self.out, self._convert, bytes_max):
-                await self._pace.yield_now()
+            try:
+                for _ in pack(self._records(rows), self.out, self._convert, bytes_max):
+                    await self._pace.yield_now()
+            except TooLarge as error:
+                error.detail = ResultLost.PREAMBLE * self._has_committed + error.detail
+                raise
             if len(self.out) < OUT_BYTES:
                 return
             await self._send_rows()

@@ -7,15 +7,20 @@ address. So impersonation, read policies, limits and the query log need no speci
 Drivers echo the owner's name in a header. For other clients, all servers are asked.
 """
 
-from collections.abc import Iterator
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Final
 
 import msgspec
 from starlette.datastructures import Headers
 from starlette.responses import Response
-from starlette.types import ASGIApp, Message, Receive, Scope
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.scheduling.shielding import shielded
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.coordinator.statements.activity.cluster import ID_CHARACTERS_MAX
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown
 from cluster_core.server.forwarding import Read, Write
@@ -25,14 +30,17 @@ from kotoba_server.gateway.databases import with_neo4j_database, without_prefix
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.paths import DATABASE_PREFIX, path_of
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.rendering.large_bodies import SLICE_BYTES, SlicedResponse
+from kotoba_server.gateway.problems import ClientGone
+from kotoba_server.gateway.rendering.large_bodies import SLICE_BYTES, SlicedResponse, break_off
 
-__all__ = ["AFFINITY", "ForwardedRequests", "Forwarder"]
+__all__ = ["AFFINITY", "ForwardedRequests", "Forwarder", "RelayedResponse"]
 
 AFFINITY: Final = "neo4j-cluster-affinity"
 _CHECKED_AT_ENTRY: Final = (b"host", b"origin")
 """The owner may not know the names of the entry server."""
 _CLIENT_GONE: Final = 499
+
+_Forward = Callable[[Write], Awaitable[tuple[bytes, bytearray]]]
 
 
 class _Head(msgspec.Struct, frozen=True):
@@ -47,6 +55,9 @@ class _Head(msgspec.Struct, frozen=True):
 
 _encode: Final = msgspec.msgpack.encode
 _decode: Final = msgspec.msgpack.decode
+_decode_status_and_headers: Final = msgspec.msgpack.Decoder(
+    tuple[int, list[tuple[bytes, bytes]]]
+).decode
 
 
 class Forwarder:
@@ -81,16 +92,70 @@ class Forwarder:
         self._access.leave(caller)
         # The owner limits whole responses, apart from their summaries, but not streams.
         bytes_max = 2 * self._cluster.config.limits.cypher_response_bytes_max
+        relayed = RelayedResponse(
+            partial(forwarding.forward, owner, _head_of(scope), read, bytes_max=bytes_max)
+        )
         try:
-            head, content = await forwarding.forward(owner, _head_of(scope), read, bytes_max)
+            return await relayed.or_whole()
         except NoLeader:
             raise
         except KotobaError as cause:
             raise OutcomeUnknown(cause.detail) from None
-        status, headers = _decode(head, type=tuple[int, list[tuple[bytes, bytes]]])
-        response = SlicedResponse(memoryview(content), status)
-        response.raw_headers = headers
+
+
+class RelayedResponse(Response):
+    """Passes on the owner's streamed response, no faster than the client reads it."""
+
+    def __init__(self, forward: _Forward) -> None:
+        super().__init__()
+        self.held = ExitStack()
+        """Resources of the request, which are released when the response ends."""
+        loop = asyncio.get_running_loop()
+        self._head: asyncio.Future[bytes] = loop.create_future()
+        self._send: asyncio.Future[Send] = loop.create_future()
+        self._forwarding = spawn(self._outcome_of(forward))
+
+    async def or_whole(self) -> Response:
+        """Return this response once the owner streams, or else the owner's whole response."""
+        try:
+            await asyncio.wait((self._head, self._forwarding), return_when=asyncio.FIRST_COMPLETED)
+        except BaseException:
+            self._forwarding.cancel()
+            raise
+        response: Response = self
+        if self._head.done():
+            head = self._head.result()
+        elif isinstance(outcome := self._forwarding.result(), KotobaError):
+            raise outcome
+        else:
+            head, response = outcome[0], SlicedResponse(memoryview(outcome[1]))
+        response.status_code, response.raw_headers = _decode_status_and_headers(head)
         return response
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with self.held:
+            self.held.callback(self._forwarding.cancel)
+            status, headers = self.status_code, self.raw_headers
+            await send({"type": "http.response.start", "status": status, "headers": headers})
+            self._send.set_result(send)
+            outcome = await self._forwarding
+        if isinstance(outcome, KotobaError):
+            break_off(scope)
+        else:
+            await send({"type": "http.response.body", "body": bytes(outcome[1])})
+
+    async def _relay(self, data: bytes, head: bytes) -> None:
+        if not self._head.done():
+            self._head.set_result(head)
+        send = await shielded(self._send)
+        await send({"type": "http.response.body", "body": data, "more_body": True})
+
+    async def _outcome_of(self, forward: _Forward) -> tuple[bytes, bytearray] | KotobaError:
+        """A task that raises would count as a crash."""
+        try:
+            return await forward(self._relay)
+        except KotobaError as error:
+            return error
 
 
 def _head_of(scope: Scope) -> bytes:
@@ -121,7 +186,7 @@ class ForwardedRequests:
         scope = msgspec.structs.asdict(_decode(head, type=_Head))
         scope |= {"type": "http", "query_string": b"", "origin_removed": True}
         sent: Message = {"status": _CLIENT_GONE, "headers": [], "body": b""}
-        is_cut_off = False
+        is_cut_off, stream_head = False, b""
 
         async def receive() -> Message:
             nonlocal is_cut_off
@@ -133,17 +198,22 @@ class ForwardedRequests:
             return message
 
         async def send(message: Message) -> None:
-            nonlocal is_cut_off
+            nonlocal is_cut_off, stream_head
+            if "headers" in message and b"content-length" not in dict(message["headers"]):
+                stream_head = _encode((message["status"], message["headers"]))
             if not message.get("more_body"):
-                sent.update(message)
+                sent.update(message, more_body="headers" in message)
             elif not is_cut_off:
                 try:
-                    await write(message["body"])
+                    await write(message["body"], stream_head)
                 except KotobaError:
                     is_cut_off = True
+            if is_cut_off and stream_head:
+                raise ClientGone
 
         resolve = without_prefix if scope["path"].startswith("/v1/") else with_neo4j_database
-        await self._admit(resolve(scope), receive, send)
-        if is_cut_off:
+        with suppress(ClientGone):
+            await self._admit(resolve(scope), receive, send)
+        if is_cut_off or sent.get("more_body"):
             return None
         return _encode((sent["status"], sent["headers"])), sent["body"]

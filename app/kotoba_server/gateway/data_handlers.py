@@ -4,23 +4,25 @@ Each handler takes a raw ASGI request and does its own validation: media type, b
 parameters and headers. The fast path and the FastAPI endpoint of a route call the same handler.
 """
 
+from contextlib import ExitStack
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, cast
 
 from msgspec.structs import replace
+from starlette.responses import Response
 from starlette.types import Receive, Scope
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.errors import ReadOnly
+from cluster_core.errors import KotobaError, ReadOnly, ResultLost
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, caller_of
-from kotoba_server.gateway.affinity import Forwarder
+from kotoba_server.gateway.affinity import Forwarder, RelayedResponse
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -60,10 +62,11 @@ from kotoba_server.gateway.problems import Draining, HttpResponse, invalid
 from kotoba_server.gateway.rendering.arrow_results import ArrowEncoder
 from kotoba_server.gateway.rendering.conditional import unless_cached
 from kotoba_server.gateway.rendering.cypher_results import (
+    Encoder,
+    JsonEncoder,
     NdjsonEncoder,
     StreamedResponse,
     complete_response,
-    cypher_response,
 )
 from kotoba_server.gateway.rendering.responses import (
     batch_response,
@@ -228,20 +231,20 @@ class DataHandlers:
             await while_connected(receive, pending), self._bodies.time_slice()
         )
 
-    async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
+    async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | Response:
         allocation, response = Allocation(self._bodies.parameter_memory), None
         try:
             response = await self._cypher(scope, receive, allocation)
             return response
         finally:
-            if isinstance(response, StreamedResponse):
+            if isinstance(response, StreamedResponse | RelayedResponse):
                 response.held.callback(allocation.close)
             else:
                 allocation.close()
 
     async def _cypher(
         self, scope: Scope, receive: Receive, allocation: Allocation
-    ) -> HttpResponse | StreamedResponse:
+    ) -> HttpResponse | Response:
         headers = headers_of(scope)
         is_new_work_refused = self.is_draining  # an upload that began earlier may finish
         request, body = await read_cypher_request(self._bodies, scope, receive, allocation)
@@ -249,23 +252,39 @@ class DataHandlers:
             reply = await self.forwarder.response_of_owner(
                 request.transaction, scope, receive, body
             )
+            if isinstance(reply, RelayedResponse):
+                return reply
             if reply is not None:
                 return HttpResponse(reply.status_code, reply.raw_headers, bytes(reply.body))
         allocation.add(-len(body))
         del body
         accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
-        as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
+        encoding = (
+            ArrowEncoder
+            if ARROW in accepted
+            else NdjsonEncoder
+            if NDJSON in accepted
+            else JsonEncoder
+        )
+        encoder = encoding(time_slice, self._limits.cypher_response_bytes_max)
         executor, parameters = self.executor(scope), await parameters_in(request, time_slice)
         if request.transaction is not None:
-            with self.transactions.using(request.transaction, executor):
+            with ExitStack() as stack:
+                stack.enter_context(self.transactions.using(request.transaction, executor))
                 _refuse_auto_commit_options(request, headers)
                 statement = await executor.prepare(request.statement, parameters)
                 result = await while_connected(receive, executor.run(statement), executor.interrupt)
+                if result.rest is not None:
+                    response = StreamedResponse(result, time_slice, encoder, executor.check_access)
+                    response.held.push(stack.pop_all())
+                    return response
         elif is_new_work_refused:
             raise Draining
         else:
             options, key = options_of(request, headers, self._limits), idempotency_key_of(headers)
-            await executor.configure(replace(options, streams=as_lines or as_arrow))
+            if encoding is JsonEncoder:  # as long as possible, an error gets its own status
+                options.streams = "overflow"
+            await executor.configure(options)
             statement = await executor.prepare(request.statement, parameters)
             if statement.program.access == "read":
                 key = None  # clients cannot tell, so they send a key with every statement
@@ -276,14 +295,9 @@ class DataHandlers:
             )
             if is_explicitly_strong(request):
                 _require_primary(result)
-        most = self._limits.cypher_response_bytes_max
-        if result.rest is not None:
-            encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
-            return StreamedResponse(result, time_slice, encoder, executor.check_access)
-        if as_arrow:
-            body = await ArrowEncoder(time_slice, most).encode(result)
-            return complete_response(result, ARROW, body)
-        return await cypher_response(result, time_slice, most, as_lines=as_lines)
+            if result.rest is not None:
+                return StreamedResponse(result, time_slice, encoder, executor.check_access)
+        return await _whole_response(result, encoder, has_committed=executor.may_have_committed)
 
     def executor(self, scope: Scope) -> CypherExecutor:
         """Create the executor of a request."""
@@ -324,6 +338,18 @@ def options_of(
         max_staleness_ms=request.max_staleness_ms,
         timeout_ms=timeout_of(request.timeout_ms, limits, setting),
     )
+
+
+async def _whole_response(
+    result: CypherResult, encoder: Encoder, *, has_committed: bool
+) -> HttpResponse:
+    try:
+        return complete_response(result, encoder.media_type, await encoder.encode(result))
+    except KotobaError as error:
+        if not has_committed:
+            raise
+        timestamp = format_timestamp(result.timestamp)
+        raise ResultLost(ResultLost.PREAMBLE + error.detail, timestamp=timestamp) from error
 
 
 def _refuse_auto_commit_options(request: CypherRequest, headers: Headers) -> None:

@@ -13,6 +13,7 @@ from time import perf_counter
 from typing import Final
 
 from opentelemetry import propagate, trace
+from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from cluster_core.common.reports.tracing import TRACER, is_traced
@@ -29,7 +30,6 @@ from kotoba_server.gateway.paths import (
     TRANSACTIONS_PATH,
 )
 from kotoba_server.gateway.problems import ClientGone, HttpResponse
-from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
 from kotoba_server.gateway.rendering.errors import error_response, shutdown_response
 from kotoba_server.gateway.rendering.large_bodies import send_sliced
 from kotoba_server.gateway.status_handlers import StatusHandlers
@@ -70,7 +70,7 @@ class FastPath:
 
     def _application(
         self,
-        respond: Callable[[Scope, Receive], Awaitable[HttpResponse | StreamedResponse]],
+        respond: Callable[[Scope, Receive], Awaitable[HttpResponse | Response]],
         route: str,
         method: str,
     ) -> Handler:

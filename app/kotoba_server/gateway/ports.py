@@ -57,7 +57,7 @@ from cluster_core.server.forwarding import Forwarding
 from cluster_core.topology.placement.distribution import DistributionStats
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
+    from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement, Streaming
     from cluster_core.cypher.values import Datum
 
 __all__ = ["CypherDatabase", "Database", "EventSubscription", "Graph", "WriteConsistency"]
@@ -99,7 +99,7 @@ class CypherDatabase(Protocol):
         principal: str = "",
         timeout_ms: int | None = None,
         integer_ids: bool = False,
-        stream: bool = False,
+        stream: Streaming = False,
         client: ClientInfo | None = None,
     ) -> CypherResult: ...
 
@@ -113,7 +113,7 @@ class CypherDatabase(Protocol):
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
         integer_ids: bool = False,
-        stream: bool = False,
+        stream: Streaming = False,
         client: ClientInfo | None = None,
         isolation: IsolationLevel | None = None,
         as_of: Timestamp | None = None,

@@ -20,6 +20,7 @@ from cluster_core.graph.model.temporal import DateTime
 
 if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
+    from cluster_core.cypher.statements import Streaming
 
 __all__ = ["NotificationFilter", "TransactionOptions"]
 
@@ -69,8 +70,7 @@ class TransactionOptions(msgspec.Struct, kw_only=True):
     """As requested. 0 means the longest that the server allows."""
     metadata: Mapping[str, Any] | None = None
     notifications: NotificationFilter = NotificationFilter()
-    streams: bool = True
-    """Return a large result in parts, instead of truncating it."""
+    streams: Streaming = True
     is_implicit: bool = False
     """The first statement of the explicit transaction may use ``IN TRANSACTIONS``."""
 

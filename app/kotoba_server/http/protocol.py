@@ -72,6 +72,7 @@ class BoundedHttp(HttpToolsProtocol):
 
     - ``certified``: the server name in the sender's certificate, or None.
     - ``body_complete``: True if the whole body has already arrived.
+    - ``break_off``: call it to close the connection after an unfinished response.
     - ``mark_evictable``: call it for a response that needs no authentication; the connection may
       then be evicted when there are too many.
     - ``mark_long_lived`` (peer streams and WebSockets): call it after authentication to exempt the
@@ -186,6 +187,7 @@ class BoundedHttp(HttpToolsProtocol):
             "state": {},
             "certified": self._certified,
             "mark_evictable": self._mark_evictable,
+            "break_off": self._break_off,
             "body_complete": True,
         }
         self.cycle = exchange = Exchange(scope, request.body, self)
@@ -268,6 +270,7 @@ class BoundedHttp(HttpToolsProtocol):
         super().on_message_begin()
         self.scope["certified"] = self._certified  # type: ignore[typeddict-unknown-key]
         self.scope["mark_evictable"] = self._mark_evictable  # type: ignore[typeddict-unknown-key]
+        self.scope["break_off"] = self._break_off  # type: ignore[typeddict-unknown-key]
         self._in_head = True
         self._sink = None
 
@@ -357,6 +360,10 @@ class BoundedHttp(HttpToolsProtocol):
         """Bypass ASGI, where each piece waits for a loop iteration and passes six coroutines."""
         if scope is self.scope:  # otherwise the body ended and another request has begun
             self._sink = sink
+
+    def _break_off(self) -> None:
+        self.cycle.disconnected = True
+        self.transport.close()
 
     def _mark_evictable(self) -> None:
         if not self.transport.is_closing():

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import astuple, replace
 
+from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.cypher.values import (
@@ -18,6 +19,7 @@ from cluster_core.cypher.values import (
     Relationship,
     with_elements,
 )
+from cluster_core.errors import ResultLost
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.values import encode_message, encode_within, message_decoder
 
@@ -98,6 +100,7 @@ class _StoredResult(msgspec.Struct, array_like=True, frozen=True):
     rows: Any
     effects: Effects
     bound: str | None = None
+    """Set if the rows were left out."""
     read_at: Timestamp = 0
     """The snapshot time of a statement that wrote nothing, which is its serialization point."""
 
@@ -118,7 +121,7 @@ def _encode_with_rows(result: CypherResult, read_at: Timestamp) -> bytes | None:
     if len(result.rows) > ROWS_MAX:
         return None
     rows = _plain_rows(result.rows)
-    answer = _StoredResult(list(result.columns), rows, result.effects, result.bound, read_at)
+    answer = _StoredResult(list(result.columns), rows, result.effects, None, read_at)
     return encode_within(answer, STORED_BYTES_MAX)
 
 
@@ -138,8 +141,15 @@ def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:
     """Decode the result of an idempotency record that was committed at ``timestamp``.
 
     The record has only the net effect, which then stands for the operations too.
+    Raises ResultLost if it has no rows because they were too large.
     """
     found = _decode(answer)
+    if found.bound is not None:
+        raise ResultLost(
+            f"{ResultLost.PREAMBLE}only {ROWS_MAX:,} rows or {STORED_BYTES_MAX >> 10} KiB are kept "
+            "for a retry. Do not run it again; read the data with another statement",
+            timestamp=format_timestamp(found.read_at or timestamp),
+        )
     rows = _decode_value(found.rows)
     for element in elements_in(rows):
         stamp(element, timestamp)
@@ -150,7 +160,6 @@ def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:
         timestamp=found.read_at or timestamp,
         effects=found.effects,
         operations=found.effects,
-        bound=found.bound,
     )
 
 

@@ -17,7 +17,7 @@ from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Notification
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
-from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
+from cluster_core.cypher.statements import Access, PlanStep, Program, Streaming, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import Forbidden
@@ -80,7 +80,7 @@ class AdministrationProgram:
         function_context: FunctionContext,
         governor: ResourceGovernor,
         *,
-        stream: bool = False,
+        stream: Streaming = False,
     ) -> Table:
         step = self._name.title().replace(" ", "")
         plan = None if self._mode == "run" else PlanStep(name=step)

@@ -10,7 +10,7 @@ from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Pro
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.schema.index_creation import checked_name, create_index
-from cluster_core.cypher.statements import Access, PlanStep, Program, Table, Traits
+from cluster_core.cypher.statements import Access, PlanStep, Program, Streaming, Table, Traits
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 
@@ -50,7 +50,7 @@ class SchemaProgram:
         function_context: FunctionContext,
         governor: ResourceGovernor,
         *,
-        stream: bool = False,
+        stream: Streaming = False,
     ) -> Table:
         command = self._command
         name = f"${command.name.name}" if isinstance(command.name, Parameter) else command.name

@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.compiled.tiering import CompiledRead
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows
 from cluster_core.cypher.runtime.pipeline import Pipeline, flow
 from cluster_core.cypher.runtime.result import ResultBuffer
-from cluster_core.cypher.statements import Access, Table
+from cluster_core.cypher.statements import Access, Streaming, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, TooLarge
 
@@ -47,7 +47,7 @@ class Execution(Struct):
 
     query: PreparedQuery
     variant: Variant
-    stream: bool
+    stream: Streaming
 
     async def explain(self, choice: EngineChoice, parameters: Mapping[str, Datum]) -> Table | None:
         store, columns = choice.store, list(self.query.columns)
@@ -123,7 +123,7 @@ class Execution(Struct):
         slots = list(self.variant.query.columns.values())
         if self.variant.info.position_slot is not None:
             slots.append(self.variant.info.position_slot)
-        result = ResultBuffer(run, len(slots), may_be_cut=self.query.access == "read")
+        result = ResultBuffer(run, len(slots), self.stream)
         gathered = None if run.view is None else run.view.gathered
         shown, columns = plan.pipeline, list(self.query.columns)
 
@@ -135,7 +135,6 @@ class Execution(Struct):
             return Table(
                 columns=columns,
                 rows=rows,
-                bound=result.bound,
                 plan=steps,
                 size_bytes=size,
                 memory=memory,
@@ -153,8 +152,8 @@ class Execution(Struct):
                             if run.view is not None and not run.view.is_streaming:
                                 await run.view.begin_streaming()
                             yield part(has_more=True)
-                    elif columns and not await result.add(batch):
-                        break
+                    elif columns:
+                        await result.add(batch)
         except CypherError as error:
             error.offset = error.offset and self.query.own_offset(error.offset)
             raise

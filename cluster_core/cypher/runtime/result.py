@@ -5,6 +5,7 @@ memory budget for as long as it is kept.
 """
 
 from itertools import chain
+from math import inf
 from typing import Final
 
 from cluster_core.common.resources.memory import Reservation
@@ -17,6 +18,7 @@ from cluster_core.cypher.runtime.context import (
     size_of,
 )
 from cluster_core.cypher.semantics.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, text_bytes
+from cluster_core.cypher.statements import Streaming
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 
@@ -36,15 +38,15 @@ _COPIES: Final = 2
 
 
 class ResultBuffer:
-    def __init__(self, run: ExecutionContext, width: int, *, may_be_cut: bool) -> None:
+    def __init__(self, run: ExecutionContext, width: int, stream: Streaming) -> None:
         self._run = run
         self._width = width
-        self._may_be_cut = may_be_cut
+        self._is_streamed = bool(stream)
+        self._part_bytes = inf if stream == "overflow" else PART_BYTES
         self._bytes = 0
         self._memory: Reservation | None = None
         self._loaded_rows = _FIRST_LOADED_ROWS
         self.rows: Rows = []
-        self.bound: str | None = None
         self.taken = 0
         """The number of rows that :meth:`take` has returned."""
 
@@ -52,38 +54,34 @@ class ResultBuffer:
         """Empty the buffer, and return its rows, their size in bytes and their reservation."""
         part = self.rows, self._bytes, self._memory
         self.taken += len(self.rows)
+        self._part_bytes = PART_BYTES
         self.rows, self._bytes, self._memory = [], 0, None
         return part
 
     async def fill(self, rows: Rows) -> Rows:
         """Add rows to a part of a streamed result, and return those that belong to the next."""
         fit = True
-        while rows and fit and self._bytes < PART_BYTES:
+        while rows and fit and self._bytes < self._part_bytes:
             rows, fit = await self._add_leading(rows)
         if not self.rows:
             limit = self._run.limits.query_bytes_max
             raise TooLarge.beyond("query_bytes_max", limit, "a row is too large: return less")
         return rows
 
-    async def add(self, rows: Rows) -> bool:
-        """Add rows. When full, return False, or raise TooLarge if the statement writes."""
-        fit = True
-        while rows and fit:
+    async def add(self, rows: Rows) -> None:
+        """Add rows to a result that is not streamed. Raises TooLarge."""
+        while rows:
             rows, fit = await self._add_leading(rows)
-        if fit:
-            return True
-        if not self._may_be_cut:
-            limit = self._run.limits.query_bytes_max
-            raise TooLarge.beyond("query_bytes_max", limit, "the result is too large: return less")
-        self.bound = "bytes"
-        return False
+            if not fit:
+                detail = "the result is too large: return less, or stream the rows of a read"
+                raise TooLarge.beyond("query_bytes_max", self._run.limits.query_bytes_max, detail)
 
     async def _add_leading(self, rows: Rows) -> tuple[Rows, bool]:
         """Add some rows. Return the rest, and False if the size limit has been reached."""
         leading, before = rows, self._bytes
         if (fitting := self._weigh_scalars(rows)) is None:
             leading = rows[: self._loaded_rows]
-            if self._may_be_cut and self._loaded_rows < _FIRST_LOADED_ROWS:
+            if self._is_streamed and self._loaded_rows < _FIRST_LOADED_ROWS:
                 leading = [list(map(_unshared, row)) for row in leading]
             if fitting := await self._load_and_weigh(leading):
                 self._loaded_rows = 1 + LOADED_BYTES * fitting // (self._bytes - before)

@@ -1,6 +1,7 @@
 """Tests of HTTP transactions whose requests reach another server than the one that began them."""
 
 import asyncio
+import json
 import random
 from contextlib import AsyncExitStack, closing
 
@@ -20,6 +21,7 @@ from tests.app.gateway.test_neo4j_apis import TX, begin, listed, outcome, values
 from tests.app.protocols.sessions import V1, Refused, sessions_of
 from tests.app.query_log.logged_server import PASSWORD, LoggedServer, new_user
 from tests.app.test_database_isolation import CONFIG, ROOT_KEY
+from tests.app.test_streamed_results import LINES
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -245,5 +247,40 @@ async def test_v1_forwards_a_large_body_and_reports_a_lost_commit(servers):
 async def test_an_entry_server_buffers_no_unbounded_response(servers, monkeypatch):
     owner, entry = servers
     forward = entry.cluster.forwarding.forward
-    monkeypatch.setattr(entry.cluster.forwarding, "forward", lambda *given: forward(*given[:3], 1))
+    monkeypatch.setattr(
+        entry.cluster.forwarding, "forward", lambda *given, bytes_max: forward(*given, 1)
+    )
     assert (await entry.client.post(await begin(owner.client), json=LARGE)).status_code == 504
+
+
+async def test_a_stream_is_relayed_as_the_client_reads_it(servers):
+    owner, entry = servers
+    running = owner.cluster.node.activity.local.running
+
+    async def request(last, divisor="1"):
+        number = (await begin(owner.client)).rpartition("/")[2]
+        return {
+            "statement": f"UNWIND range(1, {last}) AS n RETURN n, $text, 1 / {divisor}",
+            "parameters": {"text": "x" * 200},
+            "transaction": f"neo4j-transaction-{number}",
+        }
+
+    body = await request(20_000)
+    response = await entry.client.post("/v1/cypher", json=body | {"statement": "RETURN 1"})
+    assert "content-length" in response.headers
+    response = await entry.client.post("/v1/cypher", json=body)
+    assert "content-length" not in response.headers
+    assert [row[0] for row in response.json()["rows"]] == list(range(1, 20_001))
+    committed = await entry.client.post(f"{V1_BEGIN}/{body['transaction']}/commit", json={})
+    assert committed.status_code == 200
+
+    with pytest.raises(httpx.RemoteProtocolError):
+        await entry.client.post("/v1/cypher", json=await request(20_000, "(20000 - n)"))
+    body = await request(20_000, "(20000 - n)")
+    response = await entry.client.post("/v1/cypher", json=body, headers=LINES)
+    assert json.loads(response.text.splitlines()[-1])["error"]["status"] == 422
+
+    async with entry.client.stream("POST", "/v1/cypher", json=await request(900_000)) as response:
+        assert (await anext(response.aiter_bytes())).startswith(b'{"columns"')
+        assert running
+    await until(lambda: not (running or owner.gateway.is_busy() or entry.gateway.is_busy()))

@@ -13,7 +13,7 @@ from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway.main import Gateway, create_app
-from kotoba_server.gateway.rendering.cypher_results import cypher_response
+from kotoba_server.gateway.rendering.cypher_results import JsonEncoder
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 from tests.app.asgi import while_others_run
@@ -153,7 +153,5 @@ async def test_encoding_a_response_yields_the_event_loop_and_is_bounded(gateway:
     for _ in range(1_000):
         doubled = [doubled, doubled]
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
-    with pytest.raises(TooLarge, match=r"was executed.*\(cypher_response_bytes_max\)"):
-        await while_others_run(
-            cypher_response(result, gateway.time_slice(), 200_000, as_lines=False)
-        )
+    with pytest.raises(TooLarge, match=r"response exceeds.*\(cypher_response_bytes_max\)"):
+        await while_others_run(JsonEncoder(gateway.time_slice(), 200_000).encode(result))

@@ -272,6 +272,7 @@ def test_error_codes_have_their_documented_statuses() -> None:
         "storage_full": 507,
         "history_collected": 410,
         "history_lost": 410,
+        "result_lost": 410,
         "target_failed": 502,
         "backup_damaged": 422,
         "method_not_allowed": 405,

@@ -34,6 +34,8 @@ async def test_either_release_forwards_transactions_and_reads_the_past(servers):
             return await (await connect("anyone", **options)).transact(statement)
 
     async with old, new:
+        large = "UNWIND range(1, 40000) AS i RETURN i, apoc.text.repeat('x', 1000)"
+        assert len(await transact(V1, [new, old, old], large)) == 40_000
         first = (await old.post("/v1/cypher", json={"statement": "CREATE ()"})).json()["timestamp"]
         await old.post("/v1/cypher", json={"statement": "CREATE DATABASE shop WAIT"})
         for database, before in ("neo4j", 1), ("shop", 0):

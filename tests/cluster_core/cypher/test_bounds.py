@@ -90,9 +90,11 @@ async def test_streamed_rows_do_not_count_against_the_memory_limit(node: KotobaC
     assert await value_of(node, "MATCH (a {i: 1})-[*]-(b) RETURN count(DISTINCT b)") == 12
 
 
-async def test_a_long_result_is_truncated_unless_the_statement_writes(node: KotobaCluster) -> None:
-    result = await node.execute_cypher(f"{ENDLESS} RETURN i")
-    assert (len(result.rows), result.bound) == ((1 << 20) // 32, "bytes")
+async def test_a_long_result_is_refused_and_nothing_is_written(node: KotobaCluster) -> None:
+    fitting = (1 << 20) // 32
+    assert len(await rows_of(node, f"{ENDLESS} RETURN i LIMIT {fitting}")) == fitting
+    with pytest.raises(TooLarge, match="query_bytes_max"):
+        await rows_of(node, f"{ENDLESS} RETURN i LIMIT {fitting + 1}")
     with pytest.raises(TooLarge, match="query_bytes_max"):
         await rows_of(node, f"CREATE (:Lost) WITH 1 AS x {ENDLESS} RETURN i")
     assert await value_of(node, "MATCH (n:Lost) RETURN count(n)") == 0

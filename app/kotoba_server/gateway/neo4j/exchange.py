@@ -1,7 +1,7 @@
 """One request to Neo4j's HTTP APIs: runs its statements, and writes their results.
 
 Access, limits and open transactions are those of ``/v1/cypher``. As over Bolt, ``id()`` is an
-integer, and no result is truncated. The response is sent whole, so its status is always final.
+integer. The response is sent whole, so its status is always final.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Iterator
@@ -14,7 +14,7 @@ from starlette.requests import Request
 from cluster_core.common.reports.activity import transaction_id
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.cypher.values import Datum, Node
-from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Terminated, TooLarge
+from cluster_core.errors import KotobaError, NotFound, ResultLost, Terminated, TooLarge
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of, session_in
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json
@@ -137,9 +137,9 @@ class Exchange:
             result = await self._write_rows(first, form)
         except BaseException as error:
             del body[begin:]
-            if has_committed and isinstance(error, KotobaError) and not isinstance(error, TooLarge):
-                detail = f"The statement was committed, but its result is lost: {error.detail}"
-                raise Terminated(detail) from error
+            if has_committed and isinstance(error, KotobaError):
+                kind = TooLarge if isinstance(error, TooLarge) else Terminated
+                raise kind(ResultLost.PREAMBLE + error.detail) from error
             is_read = statement.required_access == "read" and statement.program.columns
             if is_read and isinstance(error, CypherError) and error.phase == RUNTIME:
                 body += form.head(statement.program.columns) + form.tail(None)
@@ -176,8 +176,6 @@ class Exchange:
 
     async def _parts(self, part: CypherResult) -> AsyncGenerator[CypherResult]:
         try:
-            if part.truncated:
-                raise InvalidRequest("A transaction of /v1/cypher cannot return so many rows here")
             yield part
             while part.rest is not None:
                 self.executor.check_access()

@@ -41,6 +41,7 @@ class ArrowEncoder:
     """Writes each part of a result as record batches."""
 
     media_type = ARROW
+    has_error_form = True
 
     def __init__(self, time_slice: TimeSlice, bytes_max: int) -> None:
         self._time_slice = time_slice

@@ -2,11 +2,12 @@
 
 NDJSON has a line for the columns, a line for each row, and a last line. That is the summary, or
 ``{"error": <problem>}`` if a streamed statement fails after the status line has been sent.
+A JSON document has no place for such an error, so it is left unfinished: no parser takes some of
+the rows for all.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
-from functools import partial
 from math import isfinite
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -24,6 +25,7 @@ from cluster_core.graph.model.values import value_to_json
 from kotoba_server.gateway.parsing.requests import JSON, NDJSON, while_connected
 from kotoba_server.gateway.problems import ClientGone, HttpResponse
 from kotoba_server.gateway.rendering.errors import error_response
+from kotoba_server.gateway.rendering.large_bodies import break_off, send_slices
 from kotoba_server.gateway.rendering.nested_json import (
     check_size,
     json_list,
@@ -44,10 +46,10 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Encoder",
+    "JsonEncoder",
     "NdjsonEncoder",
     "StreamedResponse",
     "complete_response",
-    "cypher_response",
     "summary_json",
     "write_rows",
 ]
@@ -61,6 +63,8 @@ class Encoder(Protocol):
     """Encodes the parts of one result in a format that can be streamed."""
 
     media_type: bytes
+    has_error_form: bool
+    """True if its readers expect an error at the end. Otherwise the response is broken off."""
 
     async def encode(self, part: CypherResult) -> bytes:
         """Encode the next part. The last one, which has no ``rest``, ends the response."""
@@ -71,10 +75,11 @@ class Encoder(Protocol):
         ...
 
 
-class NdjsonEncoder:
-    """Writes a line for the columns, for each row, and for the summary or the error."""
+class JsonEncoder:
+    """Writes one document with the columns, the rows and the summary."""
 
-    media_type = NDJSON
+    media_type = JSON
+    has_error_form = False
 
     def __init__(self, time_slice: TimeSlice, bytes_max: int) -> None:
         self._time_slice = time_slice
@@ -83,24 +88,41 @@ class NdjsonEncoder:
 
     async def encode(self, part: CypherResult) -> bytes:
         out = bytearray()
-        for _ in _lines(part, out, self._bytes_max, is_first=self._is_first):
+        for _ in self._write(part, out):
             await self._time_slice.yield_now()
         self._is_first = False
         return bytes(out)
 
     def encode_error(self, problem: bytes) -> bytes:
+        return b'\n{"error":%b}\n' % problem
+
+    def _write(self, part: CypherResult, out: bytearray) -> Iterator[None]:
+        if self._is_first:
+            out += b'{"columns":%b,"rows":[' % orjson.dumps(part.columns)
+        elif part.rows:
+            out += b","
+        yield from write_rows(part.rows, out, b",", self._bytes_max)
+        if part.rest is None:
+            out += b"]," + summary_json(part).removeprefix(b"{")
+
+
+class NdjsonEncoder(JsonEncoder):
+    """Writes a line for the columns, for each row, and for the summary or the error."""
+
+    media_type = NDJSON
+    has_error_form = True
+
+    def encode_error(self, problem: bytes) -> bytes:
         return b'{"error":%b}\n' % problem
 
-
-async def cypher_response(
-    result: CypherResult, time_slice: TimeSlice, bytes_max: int, *, as_lines: bool
-) -> HttpResponse:
-    """Render a result. With ``as_lines``, the columns, each row and the summary get a line each."""
-    out = bytearray()
-    write = partial(_lines, is_first=True) if as_lines else _document
-    for _ in write(result, out, bytes_max):
-        await time_slice.yield_now()
-    return complete_response(result, NDJSON if as_lines else JSON, bytes(out))
+    def _write(self, part: CypherResult, out: bytearray) -> Iterator[None]:
+        if self._is_first:
+            out += b'{"columns":%b}\n' % orjson.dumps(part.columns)
+        if part.rows:
+            yield from write_rows(part.rows, out, b"\n", self._bytes_max)
+            out += b"\n"
+        if part.rest is None:
+            out += summary_json(part) + b"\n"
 
 
 def complete_response(result: CypherResult, media_type: bytes, body: bytes) -> HttpResponse:
@@ -135,53 +157,43 @@ class StreamedResponse(Response):
         self._encoder = encoder
         self._authorize = authorize
         self.held = ExitStack()
-        """Resources of the request, which are released when the statement ends."""
+        """Resources of the request, which are released when the statement ends. They see its
+        error, so that a transaction is rolled back.
+        """
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        is_complete = True
         try:
-            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
-            last = await while_connected(receive, self._send_parts(send))
+            with self.held:
+                self.held.callback(self._close)
+                headers = self.raw_headers
+                await send({"type": "http.response.start", "status": 200, "headers": headers})
+                last = await while_connected(receive, self._send_parts(send))
         except ClientGone:
             return
         except Exception as exception:
             self.status_code, _, problem = error_response(exception, scope)
-            last = self._encoder.encode_error(problem)
-        finally:
-            self.held.close()
-            if self._part.rest is not None:
-                self._part.rest.close()
-        await send({"type": "http.response.body", "body": last})
+            last, is_complete = self._encoder.encode_error(problem), self._encoder.has_error_form
+        await send_slices(send, last)
+        if is_complete:
+            await send({"type": "http.response.body", "body": b""})
+        else:
+            break_off(scope)
 
     async def _send_parts(self, send: Send) -> bytes:
         """Send all parts but the last, and return the encoding of that."""
-        while True:
-            body = await self._encoder.encode(self._part)
-            if self._part.rest is None:
-                return body
-            await send({"type": "http.response.body", "body": body, "more_body": True})
+        while self._part.rest is not None:
+            await send_slices(send, await self._encoder.encode(self._part))
             await self._time_slice.yield_now()
             self._authorize()
             part = await self._part.rest.next()
             notifications = part.notifications_after(self._part.notifications)
             self._part = msgspec.structs.replace(part, notifications=notifications)
+        return await self._encoder.encode(self._part)
 
-
-def _document(result: CypherResult, out: bytearray, bytes_max: int) -> Iterator[None]:
-    out += b'{"columns":%b,"rows":[' % orjson.dumps(result.columns)
-    yield from write_rows(result.rows, out, b",", bytes_max)
-    out += b"]," + summary_json(result).removeprefix(b"{")
-
-
-def _lines(
-    result: CypherResult, out: bytearray, bytes_max: int, *, is_first: bool
-) -> Iterator[None]:
-    if is_first:
-        out += b'{"columns":%b}\n' % orjson.dumps(result.columns)
-    if result.rows:
-        yield from write_rows(result.rows, out, b"\n", bytes_max)
-        out += b"\n"
-    if result.rest is None:
-        out += summary_json(result) + b"\n"
+    def _close(self) -> None:
+        if self._part.rest is not None:
+            self._part.rest.close()
 
 
 def write_rows(

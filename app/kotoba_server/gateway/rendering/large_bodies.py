@@ -11,7 +11,7 @@ from starlette.types import Receive, Scope, Send
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.scheduling.scheduler import give_way
 
-__all__ = ["SlicedResponse", "send_sliced"]
+__all__ = ["SlicedResponse", "break_off", "send_sliced", "send_slices"]
 
 SLICE_BYTES: Final = 256 << 10
 """Also bounds the frames of a response that is forwarded to another server."""
@@ -21,14 +21,28 @@ async def send_sliced(send: Send, body: bytes | memoryview, memory: MemoryBudget
     """Send ``body``, and count it in the memory budget until the client has read it."""
     (reservation := memory.reserve("results")).record(len(body))
     try:
-        for start in range(0, len(body), SLICE_BYTES):
-            if start:
-                await give_way()
-            chunk = bytes(body[start : start + SLICE_BYTES])
-            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+        await send_slices(send, body)
         await send({"type": "http.response.body", "body": b""})
     finally:
         reservation.release()
+
+
+async def send_slices(send: Send, data: bytes | memoryview) -> None:
+    """Send a part of a body, without ending it."""
+    for start in range(0, len(data), SLICE_BYTES):
+        if start:
+            await give_way()
+        chunk = bytes(data[start : start + SLICE_BYTES])
+        await send({"type": "http.response.body", "body": chunk, "more_body": True})
+
+
+def break_off(scope: Scope) -> None:
+    """Close the connection within a body, so that every HTTP client reports a failure.
+
+    Any other ASGI server does so once the application returns, and logs an error.
+    """
+    if close := scope.get("break_off"):
+        close()
 
 
 class SlicedResponse(Response):

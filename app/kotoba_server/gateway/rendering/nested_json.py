@@ -75,8 +75,5 @@ def json_map(entries: Mapping[str, Any], out: bytearray) -> Iterator[Any]:
 def check_size(size: int, bytes_max: int) -> None:
     """Raise TooLarge if a response of ``size`` bytes is not allowed."""
     if size > bytes_max:
-        detail = (
-            f"The statement was executed, but its response exceeds {bytes_max} bytes. "
-            "Return less data, or stream the result of a read"
-        )
+        detail = f"The response exceeds {bytes_max} bytes. Return less data, or stream a read"
         raise TooLarge.beyond("cypher_response_bytes_max", bytes_max, detail)

@@ -74,6 +74,7 @@ class _CypherInputs:
         "has_edges",
         "conflict",
         "terminated",
+        "result_lost",
         *NO_HISTORY,
         *UNAVAILABLE,
         *NOT_WRITABLE,
@@ -84,9 +85,11 @@ async def execute_cypher(request: Request) -> Response:
     """A read-only statement sees one snapshot. A statement that writes is one transaction.
 
     Reads need the role `reader`, writes `writer`, and changes to indexes and constraints `admin`.
+    A large result of a read is streamed. If it fails after the first rows, the document is left
+    unfinished, a line `{"error": <problem>}` follows, and the connection is closed.
+
     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
-    and one for the summary. A large result of a read is then streamed instead of truncated. If it
-    fails after the first rows, the last line is `{"error": <problem>}` instead of the summary.
+    and one for the summary, or else for that error.
 
     With `Accept: application/vnd.apache.arrow.stream` the response is an Arrow IPC stream, and a
     large result is streamed too. The last record batch is empty, and its metadata has the key
@@ -113,7 +116,7 @@ async def begin_transaction(request: Request, body: BeginRequest) -> Response:
         read_only=bool(body.read_only),
         timeout_ms=body.timeout_ms,
         metadata=body.metadata,
-        streams=False,
+        streams="overflow",
     )
     await executor.configure(options)
     return to_fastapi(json_response({"id": handlers.begin(executor)}))

@@ -202,8 +202,8 @@ class CypherAnswer(ResponseModel):
 
     columns: list[str]
     rows: list[list[CypherValue]]
-    truncated: Annotated[bool, Field(description="There are more rows than these.")]
-    bound: Annotated[str | None, Field(description="The limit that truncated the rows.")]
+    truncated: Annotated[bool, Field(description="Always false: a result is whole, or an error.")]
+    bound: Annotated[str | None, Field(description="Always null.")]
     timestamp: TimestampText
     statistics: CypherStatistics
     plan: Annotated[

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final, TypeAliasType
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
-from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel
+from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel, TimestampText
 
 __all__ = [
     "BAD_BODY",
@@ -91,6 +91,9 @@ class Problem(BaseModel):
     committed: Annotated[
         Omissible[int],
         Field(description="With `IN TRANSACTIONS`: the batches that have committed."),
+    ] = None
+    timestamp: Annotated[
+        Omissible[TimestampText], Field(description="With `result_lost`: the time of the commit.")
     ] = None
     in_doubt: Annotated[
         Omissible[int], Field(description="Further batches whose commit has an unknown outcome.")

@@ -63,7 +63,7 @@ class SearchAnswer(ResponseModel):
     """The hits of a search, best first."""
 
     hits: list[SearchHit]
-    truncated: Annotated[bool, Field(description="The size limit of a result omitted some hits.")]
+    truncated: Annotated[bool, Field(description="Always false: too large a result is an error.")]
     timestamp: TimestampText
 
 

@@ -37,7 +37,7 @@ from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.explain import with_zero_estimates
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.semantics.sizes import limiting_values
-from cluster_core.cypher.statements import CypherResult, Statement, Table
+from cluster_core.cypher.statements import CypherResult, Statement, Streaming, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     AlreadyExists,
@@ -134,7 +134,11 @@ async def run_once(
 
 
 async def execute(
-    context: StatementContext, statement: Statement, store: SnapshotStore, *, stream: bool = False
+    context: StatementContext,
+    statement: Statement,
+    store: SnapshotStore,
+    *,
+    stream: Streaming = False,
 ) -> Table:
     random = Random(statement.seed) if statement.seed else context.random
     functions = FunctionContext(
@@ -201,7 +205,6 @@ async def result_of(
         effects=counters.effects,
         operations=counters.operations,
         system_updates=table.system_updates,
-        bound=table.bound,
         memory=memory,
         size_bytes=table.size_bytes,
         notifications=notifications,

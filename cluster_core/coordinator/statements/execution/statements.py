@@ -50,7 +50,7 @@ from cluster_core.coordinator.statements.results import decode_stored_result, en
 from cluster_core.coordinator.statements.writes.redaction import redact
 from cluster_core.coordinator.statements.writes.size_advice import advising
 from cluster_core.coordinator.write.delivery import unknown
-from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.cypher.statements import CypherResult, Statement, Streaming
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     IdempotencyKeyReused,
@@ -123,7 +123,7 @@ class Statements:
         timeout_ms: int | None,
         eager_constraints: bool,
         integer_ids: bool,
-        stream: bool,
+        stream: Streaming,
         client: ClientInfo,
         isolation: IsolationLevel | None,
     ) -> OpenTransaction:
@@ -151,7 +151,7 @@ class Statements:
         principal: str,
         deadline: float,
         *,
-        stream: bool = False,
+        stream: Streaming = False,
         client: ClientInfo | None = None,
     ) -> CypherResult:
         access, begin_s = statement.program.access, self._context.reads.steady_s()
@@ -202,7 +202,7 @@ class Statements:
         as_of: Timestamp | None,
         attempts: RetryLoop,
         *,
-        stream: bool,
+        stream: Streaming,
     ) -> CypherResult:
         context = self._context
 
@@ -217,7 +217,7 @@ class Statements:
             return result
 
         if stream:
-            work = partial(run_streaming, context, self._admission, statement)
+            work = partial(run_streaming, context, self._admission, stream, statement)
         else:
             work = partial(run_once, context, statement)
         return await attempts.until_done(make_store, work, end, is_present=as_of is None)

@@ -25,7 +25,7 @@ from cluster_core.coordinator.statements.execution.retry import execute, result_
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.semantics.sizes import limiting_values
-from cluster_core.cypher.statements import CypherResult, Statement, Table
+from cluster_core.cypher.statements import CypherResult, Statement, Streaming, Table
 from cluster_core.errors import InvalidRequest, KotobaError, TooLarge
 
 __all__ = ["CLIENT_WAIT_S_MAX", "SuspendedStatement", "parts_of", "run_streaming"]
@@ -35,14 +35,18 @@ CLIENT_WAIT_S_MAX: Final = 3_600
 
 
 async def run_streaming(
-    context: StatementContext, admission: Admission, statement: Statement, store: SnapshotStore
+    context: StatementContext,
+    admission: Admission,
+    stream: Streaming,
+    statement: Statement,
+    store: SnapshotStore,
 ) -> CypherResult:
     """Run a statement up to the end of its result's first part.
 
     Raises ReadAgain if there are more parts and the snapshot is not confirmed.
     """
     begin_s = context.reads.steady_s()
-    table = await execute(context, statement, store, stream=True)
+    table = await execute(context, statement, store, stream=stream)
     if table.rest is None:
         return await result_of(context, statement, store, table, begin_s)
     try:

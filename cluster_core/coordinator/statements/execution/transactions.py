@@ -40,7 +40,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
 )
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.parameters import with_converted_parameters
-from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.cypher.statements import CypherResult, Statement, Streaming
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     Conflict,
@@ -80,7 +80,7 @@ class OpenTransaction:
         timeout_ms: int | None,
         eager_constraints: bool,
         integer_ids: bool,
-        stream: bool,
+        stream: Streaming,
         client: ClientInfo,
         isolation: IsolationLevel,
     ) -> None:

@@ -43,9 +43,8 @@ def random_rows(seed, values):
 
 async def body_of(rows, *, as_lines):
     result = CypherResult(columns=["a"], rows=rows, access="read", timestamp=1)
-    return (
-        await cypher_results.cypher_response(result, TimeSlice(1), 1 << 30, as_lines=as_lines)
-    ).body
+    encoding = cypher_results.NdjsonEncoder if as_lines else cypher_results.JsonEncoder
+    return await encoding(TimeSlice(1), 1 << 30).encode(result)
 
 
 @pytest.mark.parametrize("as_lines", [False, True])

@@ -22,6 +22,7 @@ from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
     Overloaded,
+    ResultLost,
     TooLarge,
 )
 from cluster_core.graph.model.cid import parse_cid
@@ -153,9 +154,10 @@ async def test_a_retry_returns_the_stored_response(cluster: KotobaCluster, state
 
 async def test_a_large_response_is_stored_without_its_rows(cluster: KotobaCluster) -> None:
     statement = "CREATE () WITH 1 AS one RETURN range(1, 40000)"
-    assert not (await cluster.execute_cypher(statement, idempotency_key="k")).truncated
-    again = await cluster.execute_cypher(statement, idempotency_key="k")
-    assert (again.rows, again.bound, again.effects.nodes_created) == ([], "remembered", 1)
+    assert (await cluster.execute_cypher(statement, idempotency_key="k")).rows
+    with pytest.raises(ResultLost, match="was committed"):
+        await cluster.execute_cypher(statement, idempotency_key="k")
+    assert await count(cluster) == 1
 
 
 async def test_a_refusal_is_stored_under_the_idempotency_key(cluster: KotobaCluster) -> None:

@@ -63,10 +63,11 @@ async def test_a_result_beyond_the_size_limit_arrives_whole_in_parts(cluster):
     parts = await parts_of(await cluster.execute_cypher(f"PROFILE {NUMBERS}", stream=True))
     assert [row for part in parts for row in part.rows] == ALL_NUMBERS
     assert len(parts) > 2
-    assert all(part.rows and not part.truncated for part in parts)
+    assert all(part.rows for part in parts)
     assert len({part.timestamp for part in parts}) == 1
     assert parts[-1].plan.rows == COUNT
-    assert (await cluster.execute_cypher(NUMBERS)).bound == "bytes"
+    with pytest.raises(TooLarge, match="stream the rows"):
+        await cluster.execute_cypher(NUMBERS)
     await require_all_released(cluster)
 
 

@@ -17,7 +17,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
     run_streaming,
 )
-from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.cypher.statements import CypherResult, Statement, Streaming
 from cluster_core.errors import Conflict
 
 __all__ = ["Isolation", "TransactionScope"]
@@ -33,7 +33,7 @@ class TransactionScope(NamedTuple):
     as_of: Timestamp | None
     is_read_only: bool
     eager_constraints: bool
-    streams: bool
+    streams: Streaming
     open_streams: Sequence[SuspendedStatement]
     """The transaction keeps it up to date."""
 
@@ -101,6 +101,7 @@ class Isolation(ABC):
         )
 
     async def _run_once(self, statement: Statement) -> CypherResult:
-        if self._scope.streams and statement.program.access != "write":
-            return await run_streaming(self._context, self._scope.admission, statement, self.store)
+        admission, stream = self._scope.admission, self._scope.streams
+        if stream and statement.program.access != "write":
+            return await run_streaming(self._context, admission, stream, statement, self.store)
         return await run_once(self._context, statement, self.store)

@@ -66,7 +66,7 @@ class Observation:
         self.row_count, self.elapsed_ms = self.row_count + len(rows), part.elapsed_ms
         if is_last:
             self.is_complete, self.has_written = True, part.operations != _NO_EFFECTS
-            summary = part.columns, part.effects, part.operations, part.bound
+            summary = part.columns, part.effects, part.operations
             self._hash.update(encode_message(summary))
 
     async def _add_in_steps(self, rows: list[list[Datum]]) -> None:
