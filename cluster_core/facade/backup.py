@@ -32,9 +32,9 @@ class BackupApi(FacadeBase):
         """Start a backup to ``target``, a folder or bucket that the settings allow.
 
         The backup is incremental if it can continue from the last one there, and otherwise
-        ``full``. With ``after`` it holds the changes since that time. With ``every_s`` it repeats.
-        A new job covers all databases. ``databases`` changes the job's choice, and ``["*"]`` means
-        all again.
+        ``full``. With ``after`` it holds the changes since that time. With ``every_s`` it repeats,
+        with a full backup each ``full_every_s``, initially a day. A new job covers all databases.
+        ``databases`` changes the job's choice, and ``["*"]`` means all again.
 
         Returns once the request is committed; the new backup is the first of the job's ``backups``.
         Raises InvalidRequest, NotFound for an unknown database, TargetFailed if a new target is

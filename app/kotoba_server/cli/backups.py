@@ -29,7 +29,8 @@ def backup(
         str | None, typer.Option(help="Repeat at this interval: 10s, 5m, 1h, 1d.", metavar="SPAN")
     ] = None,
     full_every: Annotated[
-        str | None, typer.Option(help="With --every: interval of full backups.", metavar="SPAN")
+        str | None,
+        typer.Option(help="With --every: interval of full backups, initially 1d.", metavar="SPAN"),
     ] = None,
     databases: Annotated[
         str | None,
@@ -48,7 +49,7 @@ def backup(
 
     \b
       kotoba backup s3://backups/graph
-      kotoba backup /var/backups/graph --every 1m --full-every 1d
+      kotoba backup /var/backups/graph --every 1m
       kotoba backup /var/backups/shop --databases shop,stock
 
     The backup is incremental if the last one in the target can be continued. The servers write it

@@ -45,6 +45,9 @@ AGAIN_AFTER_S: Final = 600
 
 EVERY_S_MAX: Final = 366 * 86_400
 
+FULL_EVERY_S: Final = 86_400
+"""The interval of a new schedule's full backups, which bounds the chain that a restore reads."""
+
 ALL_DATABASES: Final = "*"
 
 SHARE_MIN: Final = 0.01
@@ -190,8 +193,8 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
     def asked(self, wish: BackupRequest, now: Timestamp) -> BackupJob:
         """Add a requested backup, which may queue only behind a scheduled one.
 
-        The schedule and the choice of databases are kept unless the request has new ones. Raises
-        AlreadyExists.
+        The two intervals and the choice of databases are kept unless the request has new ones.
+        Raises AlreadyExists.
         """
         waiting = [one for one in self.backups if one.ended is None and not one.scheduled]
         if waiting:
@@ -201,7 +204,8 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
             )
         job = replace(self, share=wish.share or self.share)
         if wish.every_s is not None:
-            job = replace(job, every_s=wish.every_s, full_every_s=wish.full_every_s)
+            full_every_s = FULL_EVERY_S if self.every_s is None else self.full_every_s
+            job = replace(job, every_s=wish.every_s, full_every_s=wish.full_every_s or full_every_s)
         if wish.databases is not None:
             job = replace(job, databases=() if ALL_DATABASES in wish.databases else wish.databases)
         return job._with_next(Backup(self.count + 1, now, False, wish.full, wish.after))

@@ -142,7 +142,7 @@ def show_jobs(url: str, *, as_json: bool, watch: bool) -> None:
 
 def _page(answer: _Json) -> RenderableType:
     if not answer["jobs"]:
-        how = [f"kotoba backup {target} --every 1m --full-every 1d" for target in answer["targets"]]
+        how = [f"kotoba backup {target} --every 1m" for target in answer["targets"]]
         none = "start the servers with --backup-targets, which says where they may write them"
         return page([Notice("this cluster makes no backups", "yellow", how[:1] or [none])])
     made = table("job", "backup", "until", "state", "rows", "size", right=("rows", "size"))

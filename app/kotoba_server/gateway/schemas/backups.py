@@ -62,7 +62,11 @@ class BackupRequest(RequestModel):
         Field(description="Repeat at this interval. Null keeps the current schedule."),
     ] = None
     full_every_s: Annotated[
-        _Every | None, Field(description="With `every_s`: the interval between full backups.")
+        _Every | None,
+        Field(
+            description="With `every_s`: the interval between full backups. Null keeps the current "
+            "value, initially a day."
+        ),
     ] = None
     share: Annotated[
         Annotated[float, Field(ge=SHARE_MIN, le=1)] | None,
@@ -82,7 +86,7 @@ class BackupRequest(RequestModel):
 
 BACKUP_EXAMPLES: Final[dict[str, Any]] = {
     "once": {"value": {"target": "s3://backups/graph"}},
-    "every minute": {"value": {"target": "/var/backups", "every_s": 60, "full_every_s": 86_400}},
+    "every minute": {"value": {"target": "/var/backups", "every_s": 60}},
 }
 
 
