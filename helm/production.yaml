@@ -5,10 +5,6 @@
 # six servers; beyond that, take twice the number of servers. The default of 64 costs more CPU.
 partitionCount: 12
 
-service:
-  # Drivers stay at the address in their URL, instead of being sent to pods that they may not reach.
-  routing: dialled
-
 env:
   # A user who may read only a part of the graph keeps its grants to write, as in Neo4j.
   KOTOBA_NEO4J_BEHAVIOURS: restricted-writes

@@ -47,9 +47,9 @@ tls:
 
 service:
   type: ClusterIP # or LoadBalancer or NodePort
-  # Where drivers are routed. `dialled`, which is advised: to the address in their URL.
+  # Where drivers are routed. `dialled`: to the address in their URL.
   # `servers`: to externalHost, or else to the pods.
-  routing: servers
+  routing: dialled
   # ClientIP keeps a client on one pod, which saves HTTP transactions a hop. None spreads its
   # connections. The default is ClientIP, but None for a LoadBalancer, which may refuse it.
   sessionAffinity: ""

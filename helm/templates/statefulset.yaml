@@ -164,7 +164,7 @@ spec:
             {{- with .Values.service.externalHost }}
             - {name: KOTOBA_BOLT_ADVERTISE, value: "{{ . }}:7687"}
             {{- end }}
-            - {name: KOTOBA_BOLT_ROUTING, value: {{ .Values.service.routing | default "servers" }}}
+            - {name: KOTOBA_BOLT_ROUTING, value: {{ .Values.service.routing | default "dialled" }}}
             - {name: KOTOBA_ALLOWED_HOSTS, value: {{ include "kotoba.hosts" . | quote }}}
             - {name: KOTOBA_FORWARD, value: "true"}
             - {name: KOTOBA_STOP_WAIT_MS, value: {{ mul 1000 $stopWait | quote }}}

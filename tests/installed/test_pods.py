@@ -38,9 +38,9 @@ def image_of(variable):
 
 @pytest.fixture(scope="module")
 def upgraded(tmp_path_factory):
-    """Upgrade first the chart and then the image, and only then set the advised routing.
+    """Upgrade first the chart, with the earlier routing, and then the image and the routing.
 
-    Until then drivers are routed to pods, so each step is paced as the manual says.
+    Drivers begin routed to pods, so each step is paced as the manual says.
     """
     previous, current = image_of("KOTOBA_TEST_PREVIOUS_IMAGE"), image_of("KOTOBA_TEST_IMAGE")
     with temporary_namespace(tmp_path_factory.mktemp("pods")) as shell:

@@ -120,6 +120,21 @@ def test_a_rendering_without_the_cluster_generates_no_secret(namespace):
     assert objects == rendered(namespace)
 
 
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("", "dialled"),
+        ("--set service.routing=null", "dialled"),
+        ("--set service.routing=servers", "servers"),
+    ],
+)
+def test_drivers_stay_at_the_dialled_address_by_default(namespace, options, expected):
+    (container,) = rendered(namespace, options)["StatefulSet"]["spec"]["template"]["spec"][
+        "containers"
+    ]
+    assert {"name": "KOTOBA_BOLT_ROUTING", "value": expected} in container["env"]
+
+
 def test_the_values_of_the_manual_mount_plugins(namespace):
     _, values = blocks_of(ROOT / "docs/use/plugins.md", "text")
     (namespace.folder / "plugins.yaml").write_text(values)
