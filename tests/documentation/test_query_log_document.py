@@ -46,7 +46,7 @@ def test_logrotate_and_a_shutdown_lose_no_line(cluster, tmp_path):
             client.post("/v1/cypher", json={"statement": sent[-1]}).raise_for_status()
         rotating.result()
     cluster.stop()
-    files = sorted(folder.iterdir(), reverse=True)
+    files = sorted(folder.glob("node1*"), reverse=True)
     contents = b"".join(
         gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
         for path in files
@@ -86,7 +86,7 @@ def test_standard_output_has_only_the_lines_of_the_log(tmp_path, options):
         for statement in ("RETURN 42", "RETRN 'Ada'"):
             httpx.post(f"http://{address}/v1/cypher", json={"statement": statement}, timeout=60)
         output, _ = server.communicate(timeout=120)
-    (file,) = (tmp_path / "log").iterdir()
+    (file,) = (tmp_path / "log").glob("node1*")
     for lines in (output, file.read_bytes()):
         queries = [json.loads(line)["query"] for line in lines.splitlines()]
         assert queries == ["RETURN ******", "RETRN ******"]

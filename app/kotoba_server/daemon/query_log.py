@@ -35,11 +35,16 @@ def _outputs(settings: NodeSettings) -> Iterator[LogWriter]:
 
     if settings.query_log_dir is not None:
         path = settings.query_log_dir / f"{settings.node_id}.jsonl"
-        size, mode = settings.query_log_file_bytes_max, settings.query_log_file_mode
+        rotation = Rotation(
+            settings.query_log_file_bytes_max,
+            settings.query_log_files_max,
+            keeps_inherited=not settings.limits_query_log_files,
+        )
+        mode = settings.query_log_file_mode
         try:
             yield LogFile(
                 path,
-                rotation=None if size is None else Rotation(size, settings.query_log_files_max),
+                rotation=rotation if rotation.file_bytes_max else None,
                 mode=None if mode is None else int(mode, 8),
                 store=StoreDisk(settings.data_path, settings.value_of("disk_reserve_bytes")),
             )

@@ -5,6 +5,7 @@ because its reader would take a close for the end.
 """
 
 import errno
+import logging
 import os
 import stat
 from contextlib import suppress
@@ -19,6 +20,8 @@ from kotoba_server.query_log.writer import LogWriter, write_to_stream
 
 __all__ = ["LogFile", "StoreDisk"]
 
+log = logging.getLogger("kotoba.query_log")
+
 _ALLOWANCE_DIVISOR: Final = 8
 """Logs may always take the store's reserve divided by this. If the store itself has filled the
 disk, moving the logs away thus lets clients read and delete data again."""
@@ -30,16 +33,16 @@ class StoreDisk(NamedTuple):
     folder: Path
     reserve_bytes: int
 
-    def is_threatened_by(self, log: Path) -> bool:
+    def is_threatened_by(self, path: Path) -> bool:
         """True if the log shares the disk, and less is free than the size of the reserve.
 
         The store refuses writes at half of that, and then releases its reserve to any writer.
         """
         with suppress(OSError):  # a file was just rotated, or the store's own disk has failed
             reserve = reserve_size(str(self.folder), self.reserve_bytes)
-            is_shared = log.stat().st_dev == self.folder.stat().st_dev
+            is_shared = path.stat().st_dev == self.folder.stat().st_dev
             if is_shared and free_bytes(str(self.folder)) < reserve:
-                files = filter(Path.is_file, log.parent.glob(f"*{log.suffix}*"))
+                files = filter(Path.is_file, path.parent.glob(f"*{path.suffix}*"))
                 return sum(file.stat().st_size for file in files) > reserve // _ALLOWANCE_DIVISOR
         return False
 
@@ -60,12 +63,14 @@ class LogFile(LogWriter):
     ) -> None:
         self.path: Final = path
         self._rotation = rotation
+        self._can_rotate = True
         self._mode = mode
         self._store = store
         self._stream: int | None = None
         _create_folder(path.parent, mode)
         if rotation is not None:
-            rotation.delete_oldest(path)
+            with suppress(PermissionError):  # only the file may be open to this user
+                rotation.begin(path)
         if not path.is_fifo() and self._open_stream() is None:  # a pipe's reader may start later
             self._open_file().close()
         super().__init__(str(path))
@@ -77,10 +82,23 @@ class LogFile(LogWriter):
             if self._rotation is None or self.path.is_symlink():
                 length = len(lines)
             elif not (length := self._rotation.fitting_bytes(lines, file.tell())):
-                self._rotation.rotate(self.path)
-                return 0
+                if self._try_rotate(self._rotation):
+                    return 0
+                length = len(lines)
             _append_whole(file, lines[:length])
         return length
+
+    def _try_rotate(self, rotation: Rotation) -> bool:
+        """A file that cannot be renamed, such as a mounted or append-only one, keeps growing."""
+        try:
+            rotation.rotate(self.path)
+        except OSError as error:
+            if self._can_rotate:
+                log.warning("cannot rotate %s, so it grows: %s", self.path, error.strerror)
+            self._can_rotate = False
+        else:
+            self._can_rotate = True
+        return self._can_rotate
 
     def _check(self) -> None:
         if self._open_stream() is None:

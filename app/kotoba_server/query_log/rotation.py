@@ -1,6 +1,9 @@
 """Rotation by size: a full file is renamed once, to its name and the time in UTC.
 
 Only files with such names are ever deleted, so those of other servers and of logrotate are safe.
+
+A default limit must not delete *inherited* files: those with lines from before it applied. The name
+of an empty marker file holds the time of the last inherited one. Until the marker exists, all are.
 """
 
 import logging
@@ -14,12 +17,21 @@ __all__ = ["Rotation"]
 log = logging.getLogger("kotoba.query_log")
 
 _TIME_FORMAT: Final = "%Y%m%dT%H%M%S.%fZ"
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 class Rotation(NamedTuple):
     file_bytes_max: int
-    files_max: int | None = None
-    """The number of rotated files to keep; None keeps all."""
+    files_max: int = 0
+    """The number of rotated files to keep; 0 keeps all."""
+    keeps_inherited: bool = False
+    """Whether inherited files are kept in addition."""
+
+    def begin(self, path: Path) -> None:
+        """Apply the limit to the files that the log at ``path`` has at the server's start."""
+        if not path.exists() or (path.is_file() and not path.stat().st_size):
+            self._end_inherited(path, max((time for time, _ in _rotated(path)), default=_EPOCH))
+        self._delete_oldest(path)
 
     def fitting_bytes(self, lines: bytearray, file_bytes: int) -> int:
         """Return the length of the whole lines that fit. An empty file takes at least one."""
@@ -28,25 +40,47 @@ class Rotation(NamedTuple):
 
     def rotate(self, path: Path) -> None:
         """Rename the file. Names ascend even if the clock is set back."""
-        successors = (time + timedelta(microseconds=1) for time, _ in _rotated_files(path))
-        time = max([datetime.now(UTC), *successors])
+        earlier = _rotated(path) + _markers(path)
+        time = max([datetime.now(UTC), *(time + timedelta(microseconds=1) for time, _ in earlier)])
         path.rename(f"{path}.{time:{_TIME_FORMAT}}")
-        self.delete_oldest(path)
+        self._end_inherited(path, time)
+        self._delete_oldest(path)
 
-    def delete_oldest(self, path: Path) -> None:
-        if self.files_max is None:
+    def _end_inherited(self, path: Path, time: datetime) -> None:
+        if self.files_max and self.keeps_inherited and not _markers(path):
+            with suppress(OSError):  # the next rotation tries again
+                path.with_name(f"{_marker_prefix(path)}{time:{_TIME_FORMAT}}").touch()
+
+    def _delete_oldest(self, path: Path) -> None:
+        if not self.files_max:
             return
-        for _, file in _rotated_files(path)[: -self.files_max]:
+        files = _rotated(path)
+        if self.keeps_inherited:
+            markers = _markers(path)
+            files = [(time, file) for time, file in files if markers and time > markers[-1][0]]
+        for _, file in files[: -self.files_max]:
             try:
                 file.unlink(missing_ok=True)
             except OSError as error:
                 log.warning("cannot delete %s: %s", file, error.strerror)
 
 
-def _rotated_files(path: Path) -> list[tuple[datetime, Path]]:
-    """Return the rotated files of ``path`` with their times, oldest first."""
-    files, prefix = [], f"{path.name}."
-    for file in path.parent.iterdir():
+def _rotated(path: Path) -> list[tuple[datetime, Path]]:
+    return _timed_files(path.parent, f"{path.name}.")
+
+
+def _markers(path: Path) -> list[tuple[datetime, Path]]:
+    return _timed_files(path.parent, _marker_prefix(path))
+
+
+def _marker_prefix(path: Path) -> str:
+    return f".{path.name}.limited-after."
+
+
+def _timed_files(folder: Path, prefix: str) -> list[tuple[datetime, Path]]:
+    """Return the files whose names are ``prefix`` and a time, with that time, oldest first."""
+    files = []
+    for file in folder.iterdir():
         if file.name.startswith(prefix):
             with suppress(ValueError):
                 suffix = file.name.removeprefix(prefix)

@@ -9,7 +9,7 @@ from pydantic import SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from cluster_core.common.config import MEMORY_BYTES_MIN, ClusterConfig, Subject
-from kotoba_server.client_settings import PREFIX, key_in
+from kotoba_server.client_settings import PREFIX, key_in, option_of
 from kotoba_server.settings.core import (
     CORE_SETTINGS,
     DEFAULTS,
@@ -65,6 +65,7 @@ _LISTS: Final = (
     "neo4j_behaviours",
 )
 _ADDRESSES: Final = ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise")
+_LOG_FILE_BYTES_MIN: Final = 1_024
 
 TextList = Annotated[tuple[str, ...], NoDecode]
 
@@ -163,10 +164,11 @@ class _ProcessSettings(BaseSettings):
     query_log_stdout: bool = setting_field(False, Subject.QUERY_LOG)
     """Write the query log to standard output, with or without --query-log-dir. All other output
     then goes to standard error."""
-    query_log_file_bytes_max: int | None = setting_field(None, Subject.QUERY_LOG, ge=1_024)
-    """Size at which the file in --query-log-dir is rotated. Default: no rotation."""
-    query_log_files_max: int | None = setting_field(None, Subject.QUERY_LOG, ge=1)
-    """Number of rotated files that each server keeps; it deletes older ones. Default: all."""
+    query_log_file_bytes_max: int = setting_field(100 << 20, Subject.QUERY_LOG, ge=0)
+    """Size at which the file in --query-log-dir is rotated: at least 1024. 0 turns rotation off."""
+    query_log_files_max: int = setting_field(20, Subject.QUERY_LOG, ge=0)
+    """Number of rotated files that each server keeps; it deletes older ones. 0 keeps all. Unless
+    this is given, the files that an earlier release wrote are kept in addition."""
     query_log_file_mode: str | None = setting_field(None, Subject.QUERY_LOG)
     """Permissions of the file in --query-log-dir, in octal, such as 0640 for a log shipper in the
     server's group. Default: 0600 for a new file."""
@@ -319,10 +321,15 @@ class NodeSettings(CoreSettings, _ProcessSettings):
 
     @model_validator(mode="after")
     def _check_query_log(self) -> NodeSettings:
-        if self.query_log_files_max and not self.query_log_file_bytes_max:
-            raise ValueError("--query-log-files-max needs --query-log-file-bytes-max")
-        if self.query_log_file_bytes_max and self.query_log_dir is None:
-            raise ValueError("--query-log-file-bytes-max needs --query-log-dir")
+        if 0 < self.query_log_file_bytes_max < _LOG_FILE_BYTES_MIN:
+            raise ValueError(
+                f"--query-log-file-bytes-max must be at least {_LOG_FILE_BYTES_MIN}, or 0"
+            )
+        for name in ("query_log_file_bytes_max", "query_log_files_max"):
+            if name in self.model_fields_set and getattr(self, name) and not self.query_log_dir:
+                raise ValueError(f"{option_of(name)} needs --query-log-dir")
+        if self.limits_query_log_files and not self.query_log_file_bytes_max:
+            raise ValueError("--query-log-files-max needs --query-log-file-bytes-max above 0")
         if self.query_log_file_mode and self.query_log_dir is None:
             raise ValueError("--query-log-file-mode needs --query-log-dir")
         return self
@@ -330,6 +337,11 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     @property
     def has_query_log(self) -> bool:
         return self.query_log_stdout or self.query_log_dir is not None
+
+    @property
+    def limits_query_log_files(self) -> bool:
+        """Whether the operator, and not the default, limits the number of rotated files."""
+        return "query_log_files_max" in self.model_fields_set and self.query_log_files_max > 0
 
     @property
     def primary_key(self) -> str | None:

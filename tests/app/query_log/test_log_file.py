@@ -5,6 +5,7 @@ import os
 import stat
 import threading
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
@@ -78,7 +79,12 @@ def test_a_file_in_place_of_the_folder_is_named(tmp_path):
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({"query_log_files_max": 3, "query_log_dir": "log"}, "needs --query-log-file-bytes-max"),
+        ({"query_log_files_max": 3}, "needs --query-log-dir"),
+        ({"query_log_file_bytes_max": 100, "query_log_dir": "log"}, "at least 1024, or 0"),
+        (
+            {"query_log_files_max": 3, "query_log_file_bytes_max": 0, "query_log_dir": "log"},
+            "needs --query-log-file-bytes-max",
+        ),
         ({"query_log_file_bytes_max": 4096, "query_log_stdout": True}, "needs --query-log-dir"),
         ({"query_log_file_mode": "0640"}, "needs --query-log-dir"),
         ({"query_log_file_mode": "416", "query_log_dir": "log"}, "not an octal mode"),
@@ -112,6 +118,63 @@ def test_only_the_oldest_own_files_are_deleted_even_if_the_clock_was_ahead(tmp_p
     assert [path.read_bytes() for path in sorted(kept - foreign)] == [b"4\n", b"2\n", b"3\n"]
 
 
+def write_files(folder, count, **settings):
+    """Fill ``count`` files as a server would, and return the first line of each file, in order."""
+    settings = NodeSettings(query_log_dir=folder, **{"query_log_file_bytes_max": 1024} | settings)
+    with open_query_log(settings) as query_log:
+        for number in range(count):
+            query_log.outputs[0].append(b"%1023d\n" % number)
+        query_log.outputs[0].flush()
+    current, *rotated = sorted(folder.glob("node1*"))
+    return [file.read_text().split()[0] for file in (*rotated, current)]
+
+
+def numbers(*bounds):
+    return [str(number) for number in range(*bounds)]
+
+
+def test_the_default_rotates_at_100_mib(tmp_path):
+    with (path := tmp_path / "node1.jsonl").open("wb") as sparse:
+        sparse.truncate(100 << 20)
+    with open_query_log(NodeSettings(query_log_dir=tmp_path)) as query_log:
+        query_log.outputs[0].append(b"1\n")
+    assert path.read_bytes() == b"1\n"
+    assert [file.stat().st_size for file in tmp_path.glob("node1.jsonl.*")] == [100 << 20]
+
+
+@pytest.mark.parametrize(
+    ("settings", "kept"),
+    [
+        ({}, numbers(9, 30)),
+        ({"query_log_files_max": 0}, numbers(30)),
+        ({"query_log_file_bytes_max": 0}, ["0"]),
+    ],
+)
+def test_twenty_rotated_files_are_kept_by_default(tmp_path, settings, kept):
+    assert write_files(tmp_path, 30, **settings) == kept
+
+
+@pytest.mark.parametrize("has_current", [True, False])
+def test_only_a_given_limit_deletes_the_files_of_an_earlier_release(tmp_path, has_current):
+    for day in range(1, 26):
+        (tmp_path / f"node1.jsonl.202001{day:02}T000000.000000Z").write_text("old\n")
+    if has_current:
+        (tmp_path / "node1.jsonl").write_text("old\n")
+    for _start in range(2):
+        assert write_files(tmp_path, 30) == ["old"] * (25 + has_current) + numbers(9, 30)
+    assert write_files(tmp_path, 0, query_log_files_max=20) == numbers(9, 30)
+
+
+def test_a_file_that_cannot_be_renamed_keeps_growing(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(os, "rename", Mock(side_effect=OSError(errno.EBUSY, "Busy")))
+    with closing(LogFile(tmp_path / "node1.jsonl", rotation=Rotation(2))) as file:
+        for line in (b"1\n", b"2\n", b"3\n"):
+            file.append(line)
+            file.flush()
+        assert (file.problem(), file.path.read_bytes()) == (None, b"1\n2\n3\n")
+    assert caplog.text.count("cannot rotate") == 1
+
+
 def test_the_mode_applies_to_every_file_and_to_a_new_folder(tmp_path):
     folder = tmp_path / "log"
     settings = NodeSettings(
@@ -119,7 +182,7 @@ def test_the_mode_applies_to_every_file_and_to_a_new_folder(tmp_path):
     )
     with open_query_log(settings) as query_log:
         query_log.outputs[0].append(b"1\n" * 513)
-    modes = [path.stat().st_mode & 0o777 for path in (folder, *folder.iterdir())]
+    modes = [path.stat().st_mode & 0o777 for path in (folder, *folder.glob("node1*"))]
     assert modes == [0o750, 0o640, 0o640]
 
 
