@@ -9,7 +9,7 @@ from typing import Final
 import httpx
 import neo4j
 
-from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.daemon.dev_cluster import HOST, are_free, free_run
 from tests.documents import COMMAND_S, Command, Shell, blocks_of, commands_of, matches
 
 __all__ = [
@@ -33,9 +33,15 @@ _CLUSTER_STATE: Final = re.compile(
 
 
 def ports_for(*shown: int) -> dict[int, int]:
-    """Map each documented port to a free one, and with an HTTP port its server's Bolt port."""
-    shown = (*shown, *(_BOLT_PORTS[port] for port in shown if port in _BOLT_PORTS))
-    return dict(zip(shown, free_ports(len(shown)), strict=True))
+    """Map each documented port to a free one, and with an HTTP port its default Bolt port."""
+    ports = {}
+    for port in shown:
+        ports[port] = free_run(1)
+        if bolt := _BOLT_PORTS.get(port):
+            while not are_free(ports[port] + bolt - port, 1):
+                ports[port] = free_run(1)
+            ports[bolt] = ports[port] + bolt - port
+    return ports
 
 
 def session_of(document: Path, *, under: str = "") -> list[Command]:

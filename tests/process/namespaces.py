@@ -98,7 +98,8 @@ class NamespaceCluster(LocalCluster):
     """A cluster whose servers run in the namespaces of ``network``."""
 
     def __init__(self, network: Network, folder: Path, **options: object) -> None:
-        super().__init__(0, folder=folder, options={"insecure": True, **options})
+        options = {"insecure": True, **options}
+        super().__init__(0, folder=folder, options=options, variables={"KOTOBA_BOLT": "true"})
         addresses = [f"{network.host(n)}:{PORT}" for n in range(1, len(network.namespaces) + 1)]
         for number, address in enumerate(addresses, start=1):
             self._add(f"node{number}", address, address, addresses)

@@ -57,7 +57,7 @@ def _serve(context: typer.Context, **given: Any) -> None:
     Another server joins with the address of any member:
       kotoba-cluster --node-id=node4 --address=127.0.0.1:8083 --peers=127.0.0.1:8080 &
 
-    For the drivers of Neo4j, give each server a port of its own: --bolt-address=127.0.0.1:7687
+    The drivers of Neo4j reach them at neo4j://127.0.0.1:7687, 7688 and so on.
 
     Every option is also an environment variable: KOTOBA_NODE_ID is --node-id.
     """  # noqa: E501

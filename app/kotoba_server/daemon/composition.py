@@ -17,6 +17,7 @@ from cluster_core.common.release import VERSION
 from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen, KotobaError
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.bolt_port import DefaultBolt
 from kotoba_server.daemon.drain import DRAIN_S, drain
 from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
 from kotoba_server.daemon.process_memory import ProcessMemory
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
     from kotoba_server.gateway.access.tokens import SingleSignOn
     from kotoba_server.gateway.main import Gateway
-    from kotoba_server.http.server import ProtocolFactory
     from kotoba_server.peers.transport import HttpTransport
     from kotoba_server.plugins.startup import Plugins
     from kotoba_server.query_log import QueryLog
@@ -74,10 +74,15 @@ async def running(
 ) -> AsyncIterator[Running]:
     """Yield a server that listens, but may not be ready. Raises CommandFailed."""
     transport = _transport(settings, tls)
+    default_bolt = DefaultBolt(settings)
     try:
         bound = await transport.bind(settings.address)
+        bind_bolt = partial(_bind_bolt, transport)
         if settings.bolt_address is not None:
-            bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
+            bound += await bind_bolt(settings.bolt_address)
+        elif default_bolt.applies:
+            address = await default_bolt.bind(bind_bolt)
+            settings = settings.model_copy(update={"bolt_address": address})
         lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
         _import_server(
@@ -95,13 +100,16 @@ async def running(
             plugins=plugins,
             wants_keys=wants_keys,
             mode=mode,
+            notices=default_bolt.cautions,
         )
         if tls is not None:
             tls.on_refused = cluster.report_certificate
-        _print_introduction(settings, _insecurity(lacks), say)
+        _print_introduction(settings, [*_insecurity(lacks), *default_bolt.cautions], say)
         if plugins is not None:
             say(f"  plugins in    {settings.plugins_dir}")
             say(f"  they define   {', '.join(await plugins.register(cluster.memory)) or 'nothing'}")
+        if not mode.is_in_memory:
+            default_bolt.save()
         await cluster.start(settings.address)
     except LoadFailed as error:
         raise CommandFailed(f"--plugins-dir: {error}", exit_code=2) from None
@@ -210,13 +218,13 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     )
 
 
-def _bolt_of(transport: HttpTransport) -> ProtocolFactory:
-    """Return the Bolt connection factory. It uses the HTTP gateway, which is set before any client
-    can connect.
-    """
+async def _bind_bolt(transport: HttpTransport, address: str) -> list[str]:
+    """Bolt's connections use the HTTP gateway, which is set before any client can connect."""
     from kotoba_server.bolt.connection import BoltConnection
 
-    return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
+    return await transport.bind_beside(
+        address, lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
+    )
 
 
 def _dialled_routing(settings: NodeSettings) -> DialledRouting | None:
@@ -238,6 +246,7 @@ def _compose(
     plugins: Plugins | None,
     wants_keys: bool,
     mode: Mode,
+    notices: list[str],
 ) -> KotobaCluster:
     from cluster_core.cluster import KotobaCluster
     from cluster_core.server.diagnostics import Certificate, Surroundings
@@ -305,6 +314,7 @@ def _compose(
     def cautions() -> list[str]:
         return [
             *_insecurity(lacks),
+            *notices,
             *(tls.cautions() if tls else []),
             *keys_bypassed(),
             *cluster.cautions(),
@@ -339,7 +349,7 @@ def _print_introduction(
     if settings.bolt_address is not None:
         say(f"  for drivers   {settings.bolt_url}")
     else:
-        say("  for drivers   Bolt is off; --bolt-address turns it on")
+        say("  for drivers   Bolt is off; --bolt turns it on")
     if settings.peer_address is not None:
         say(f"  for peers at  {settings.peer_advertised}")
     say(f"  data in       {settings.data_path}")

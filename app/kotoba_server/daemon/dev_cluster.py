@@ -137,9 +137,9 @@ class LocalCluster:
     ``folder`` holds data and logs; the default is a temporary folder that :meth:`close` removes.
     ``options`` are settings for every server (``{"tick_ms": 20}``). ``certs`` is a folder from
     ``kotoba-cluster certs``, and enables TLS. With ``processes``, each entry is a machine that runs
-    that many servers. ``bolt_port`` is the first Bolt port. ``variables`` are added to the servers'
-    environment. All calls block; from a coroutine, use :func:`asyncio.to_thread` for those that
-    wait.
+    that many servers. ``bolt_port`` is the first Bolt port; without it Bolt is off. ``variables``
+    are added to the servers' environment. All calls block; from a coroutine, use
+    :func:`asyncio.to_thread` for those that wait.
 
     Raises ClusterFailed, leaving ``folder`` unchanged, if it holds data in an unsupported format.
     """
@@ -167,6 +167,7 @@ class LocalCluster:
             **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
             # A variable, so that ``options`` override it.
             _MEMORY: str(budget),
+            "KOTOBA_BOLT": str(bolt_port is not None or "bolt_address" in self._options),
             **(variables or {}),
         }
         self._certs = certs

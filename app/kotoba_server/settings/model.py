@@ -89,7 +89,11 @@ class _ProcessSettings(BaseSettings):
     """Folder of this server's data. Default: ./data/<node id>."""
     bolt_address: str | None = setting_field(None, Subject.COMMON)
     """Address at which this server listens for Bolt, the protocol of Neo4j's drivers, with the same
-    API keys and TLS. The usual port is 7687. Default: none."""
+    API keys and TLS. Default: the host of --address, with port 7687 for 8080, 7688 for 8081, and so
+    on; if another program has that port, 10000 higher."""
+    bolt: bool = setting_field(True, Subject.COMMON)
+    """Listen for Bolt; --no-bolt turns it off. On a data folder that a release before 0.10.0
+    created, Bolt is off unless this option or --bolt-address is given."""
     peer_address: str | None = setting_field(None, Subject.COMMON)
     """Separate address at which this server listens for peers; --peers then lists such addresses.
     Required for TLS between peers. With 0.0.0.0, peers use the host of --advertise."""
@@ -292,8 +296,6 @@ class NodeSettings(CoreSettings, _ProcessSettings):
                 f"--advertise is needed: peers cannot reach {self.advertised}, which only says "
                 "that this server listens everywhere"
             )
-        if self.bolt_advertise is not None and self.bolt_address is None:
-            raise ValueError("--bolt-advertise needs --bolt-address")
         if (self.tls_cert is None) != (self.tls_key is None):
             raise ValueError("--tls-cert and --tls-key go together")
         if self.tls_cert is None and self.tls_ca is not None:
@@ -317,6 +319,14 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             raise ValueError("--failure-timeout-ms must not be below --suspect-after-ms")
         if self.timeout_ms > self.timeout_ms_max:
             raise ValueError("--timeout-ms must not be above --timeout-ms-max")
+        return self
+
+    @model_validator(mode="after")
+    def _check_bolt(self) -> NodeSettings:
+        if self.bolt_advertise is not None and self.bolt_address is None:
+            raise ValueError("--bolt-advertise needs --bolt-address")
+        if self.bolt_address is not None and not self.bolt:
+            raise ValueError("--no-bolt does not go with --bolt-address")
         return self
 
     @model_validator(mode="after")

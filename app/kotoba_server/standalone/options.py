@@ -29,7 +29,7 @@ OPENED: Final = {
 
 _RESERVED: Final = re.compile(
     r"data_dir|processes|role|peer.*|.*advertise|.*tls.*|.*secret.*|admin_key.*|auth.*|insecure"
-    r"|stay_open|stop_.*|query_log_stdout"
+    r"|bolt|stay_open|stop_.*|query_log_stdout"
 )
 _CHOICES: Final = [name for name in NodeSettings.model_fields if not _RESERVED.fullmatch(name)]
 

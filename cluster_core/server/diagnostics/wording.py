@@ -12,10 +12,7 @@ def add_server_command(facts: Facts) -> str:
     """Return the command that starts another server and joins it to the cluster."""
     if any(report.surroundings.is_in_pod for report in facts.reports.values()):
         return "helm upgrade RELEASE CHART --reset-then-reuse-values --set replicas=COUNT"
-    return (
-        "kotoba-cluster --node-id=NAME --address=HOST:PORT --bolt-address=HOST:BOLT_PORT "
-        f"--peers={facts.entrance}"
-    )
+    return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
 
 
 def make_room(facts: Facts, name: NodeName) -> tuple[str, str]:

@@ -42,7 +42,7 @@ def test_a_server_prints_its_address_and_exits_with_0_on_sigterm(cluster: LocalC
     assert node.process.wait(START_S) == 0
     text = node.log.read_text()
     assert f"listening on  {node.url}" in text
-    assert "Bolt is off; --bolt-address" in text
+    assert "Bolt is off; --bolt turns it on" in text
     assert text.rstrip().endswith("stopped")
 
 

@@ -30,6 +30,7 @@ def refusal(root, path, error=kotobadb.OpenFailed, **settings):
         ({"partition_count": 0}, "partition_count: input should be greater"),
         ({"peers": ["127.0.0.1:1"]}, "peers cannot be set"),
         ({"auth": "none"}, "auth cannot be set"),
+        ({"bolt": False}, "bolt cannot be set"),
         ({"bolt_address": "0.0.0.0:7687"}, "bolt_address must be on loopback"),
     ],
 )

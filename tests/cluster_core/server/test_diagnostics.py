@@ -521,10 +521,7 @@ def test_pods_are_not_told_to_start_servers_or_issue_certificates_by_hand() -> N
 def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> None:
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
-    assert issue.command == (
-        "kotoba-cluster --node-id=NAME --address=HOST:PORT --bolt-address=HOST:BOLT_PORT "
-        "--peers=node1:7080"
-    )
+    assert issue.command == ("kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080")
     assert "on node2, or start another server" in issue.action
     reports = {**few.reports, "node4": report()}
     (issue,) = issues_in(replace(few, members=[*few.members, member("node4")], reports=reports))

@@ -94,8 +94,7 @@ function Notes({ known: { members } }: { known: Cluster }) {
         <div class="adding">
           <p>
             Start it with an empty data folder, its own address and that of any member. It joins the
-            cluster and receives its share of the partitions. For drivers, add{" "}
-            <code>--bolt-address</code>.
+            cluster and receives its share of the partitions.
           </p>
           <Command>{startCommand(`node${members.length + 1}`, "10.0.0.9:8080", members)}</Command>
         </div>
