@@ -60,7 +60,7 @@ PASSED := $(VENV)/passed
 
 help:
 	@echo "Run"
-	@echo "  make run              start three servers with a dashboard, until Ctrl-C"
+	@echo "  make run              start three servers with a dashboard, until Ctrl-C; their data stays in dev-data/"
 	@echo "  make demo             start three servers, load a graph, kill the leader"
 	@echo "Test"
 	@echo "  make check            the quick tests that uncommitted changes affect, or those since BASE=<commit>"

@@ -131,14 +131,22 @@ server_app.callback(invoke_without_command=True)(_serve)
 @server_app.command("dev")
 def _dev(
     *,
-    nodes: Annotated[int, typer.Option(min=1, max=9, help="Number of servers.")] = 3,
+    nodes: Annotated[
+        int | None,
+        typer.Option(
+            min=1, max=9, help="Number of servers. Default: 3, or more if they have data."
+        ),
+    ] = None,
     port: Annotated[
         int, typer.Option(min=1, max=65_000, help="Port of the first server; the others follow it.")
     ] = 8080,
     data_dir: Annotated[
         Path | None,
-        typer.Option(help="Keep the data here. Default: a temporary folder, removed at the end."),
+        typer.Option(help="Keep the data here. Default: ./dev-data."),
     ] = None,
+    temporary: Annotated[
+        bool, typer.Option("--temporary", help="Start empty, and remove the data at the end.")
+    ] = False,
     bolt_port: Annotated[
         int | None,
         typer.Option(
@@ -195,6 +203,9 @@ def _dev(
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
 
+    if temporary and data_dir is not None:
+        raise CommandFailed("--temporary does not go with --data-dir", exit_code=2)
+    folder = None if temporary else (data_dir or Path("dev-data")).absolute()
     settings = {
         "import_dir": import_dir.absolute(),
         "import_hosts": import_hosts,
@@ -216,7 +227,7 @@ def _dev(
         settings["plugin_memory_bytes_max"] = plugin_memory_bytes_max
     if plugin_variables:
         settings["plugin_variables"] = plugin_variables
-    dev(nodes, port, data_dir, bolt_port, settings, oidc_file)
+    dev(nodes, port, folder, bolt_port, settings, oidc_file)
 
 
 @server_app.command("test")

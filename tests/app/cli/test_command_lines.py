@@ -1,6 +1,8 @@
 """Tests of option parsing, help and usage errors of both programs."""
 
+import fcntl
 import io
+import os
 import re
 import socket
 from collections.abc import Iterator
@@ -19,7 +21,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.cli.command_groups import hoisted
 from kotoba_server.cli.server import server_app
 from kotoba_server.client_settings import ClientSettings
-from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.daemon.dev_cluster import free_ports, free_run
 from kotoba_server.settings import NodeSettings, option_of
 
 
@@ -44,6 +46,7 @@ def client(*arguments: str) -> int:
         (["--data-dir=/dev/null/data"], "--data-dir: cannot write in /dev/null/data"),
         (["dev", "--nodes=0"], "--nodes"),
         (["dev", "--port=x"], "--port"),
+        (["dev", "--temporary", "--data-dir=kept"], "--temporary does not go with --data-dir"),
         (["--zone=a", "demo"], "--zone does not go with demo"),
     ],
 )
@@ -63,10 +66,31 @@ def test_dev_refuses_a_port_that_is_already_in_use(
 ) -> None:
     with socket.create_server(("127.0.0.1", free_ports(1)[0])) as other:
         port = other.getsockname()[1]
-        assert server("dev", "--nodes=1", f"--port={port}") == 2
+        assert server("dev", "--temporary", "--nodes=1", f"--port={port}") == 2
     captured = capsys.readouterr()
     assert captured.out == ""
     assert f"cannot listen on port {port}: address already in use" in captured.err
+
+
+def test_dev_refuses_a_folder_that_it_cannot_serve(tmp_path, monkeypatch, capsys):
+    def refusal(*options):
+        assert server("dev", f"--port={free_run(5)}", *options) == 2
+        return capsys.readouterr().err
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    (folder := tmp_path / "dev-data").touch()
+    assert f"cannot keep the data in {folder}" in refusal()
+    folder.unlink()
+    (folder / "node3").mkdir(parents=True)
+    (folder / "node3/CURRENT").touch()
+    assert "the data of node3, which --nodes 1 would not start" in refusal("--nodes=1")
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        assert f"{folder} is in use; for another cluster, give --temporary" in refusal()
+    finally:
+        os.close(descriptor)
 
 
 def test_every_server_setting_has_a_command_line_option(capsys: pytest.CaptureFixture[str]) -> None:

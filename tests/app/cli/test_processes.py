@@ -113,6 +113,44 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
     assert loaded.json()["rows"] == [[["a", "b"]]]
 
 
+def test_dev_keeps_its_data_unless_it_is_temporary(tmp_path: Path) -> None:
+    def start(*options: str, **variables: str) -> subprocess.Popen[str]:
+        command = [*SERVER, "dev", "--nodes=1", f"--bolt-port={free_ports(1)[0]}", *options]
+        return subprocess.Popen(
+            command,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            cwd=tmp_path,
+            env=os.environ | variables,
+        )
+
+    def add_node(*options: str) -> tuple[Path, int]:
+        """Return the folder that the first line names, and the number of nodes."""
+        port = free_ports(1)[0]
+        with start(f"--port={port}", *options) as process:
+            try:
+                assert process.stdout is not None
+                first, *_ = _read_until(process.stdout, "Ctrl-C stops").splitlines()
+                add = {"statement": "CREATE () WITH 1 AS one MATCH (n) RETURN count(n)"}
+                reply = httpx.post(f"http://127.0.0.1:{port}/v1/cypher", json=add, timeout=START_S)
+            finally:
+                process.terminate()
+            assert process.wait(START_S) == 0
+        return Path(first.partition("data in ")[2].removesuffix(" …")), reply.json()["rows"][0][0]
+
+    assert add_node() == (tmp_path / "dev-data", 1)
+    temporary, count = add_node("--temporary")
+    assert (temporary.exists(), count) == (False, 1)
+    with start(f"--port={free_ports(1)[0]}", KOTOBA_AUTH="ada/a long password") as process:
+        try:
+            assert "would ignore KOTOBA_AUTH" in process.communicate(timeout=2 * START_S)[0]
+        finally:
+            process.kill()
+    assert process.returncode == 2
+    assert add_node() == (tmp_path / "dev-data", 2)
+
+
 def test_output_that_an_ascii_locale_lacks_is_escaped(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:

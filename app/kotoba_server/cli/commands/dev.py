@@ -6,7 +6,8 @@ import signal
 import socket
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -14,8 +15,12 @@ from typing import Final
 from rich.console import Console
 from rich.table import Table
 
+from cluster_core.common.versioning.data_format import has_data
+from kotoba_client import Client, KotobaError
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.bolt_port import BOLT_PORT, has_listener
 from kotoba_server.daemon.dev_cluster import (
+    HOST,
     ClusterFailed,
     LocalCluster,
     LocalNode,
@@ -25,12 +30,13 @@ from kotoba_server.daemon.dev_cluster import (
 from kotoba_server.daemon.startup_watch import POLL_S, StartupWatch
 from kotoba_server.settings import unknown_variable_warnings
 from kotoba_server.settings.oidc import check_oidc_file
+from kotoba_server.standalone.folder import try_lock
 
 __all__ = ["dev"]
 
 _PLAIN_WIDTH: Final = 100
-_BOLT_PORT: Final = 7687
-"""The default port of Neo4j's drivers."""
+_NODES: Final = 3
+_ANOTHER_CLUSTER: Final = "for another cluster, give --temporary or another --data-dir"
 _FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
 _INHERITED: Final = (
     *_FIRST_USER,
@@ -43,7 +49,7 @@ _INHERITED: Final = (
 
 
 def dev(
-    nodes: int,
+    nodes: int | None,
     port: int,
     data_dir: Path | None,
     bolt_port: int | None = None,
@@ -52,33 +58,39 @@ def dev(
 ) -> None:
     """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
 
-    ``settings`` go to every server.
+    Without ``data_dir``, the data is temporary. ``settings`` go to every server.
     """
     for warning in unknown_variable_warnings(os.environ):
         print(f"kotoba-cluster: {warning}", file=sys.stderr)
     if oidc_file is not None:
         _check_sign_on(oidc_file, is_new=data_dir is None or not any(data_dir.glob("*")))
         settings = {**(settings or {}), "oidc_file": oidc_file.absolute()}
+    nodes = _server_count(nodes, data_dir)
     _check_ports(port, nodes)
     stopped = _stop_event()
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_PLAIN_WIDTH)
     try:
-        bolt_port = bolt_port or (_BOLT_PORT if are_free(_BOLT_PORT, nodes) else free_run(nodes))
-        with LocalCluster(
-            nodes,
-            port=port,
-            folder=data_dir,
-            options=settings,
-            bolt_port=bolt_port,
-            variables={name: os.environ[name] for name in _INHERITED if name in os.environ},
-        ) as cluster:
-            console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
+        with (
+            _locked(data_dir),
+            LocalCluster(
+                nodes,
+                port=port,
+                folder=data_dir,
+                options=settings,
+                bolt_port=bolt_port or _free_bolt_port(console, nodes),
+                variables={name: os.environ[name] for name in _INHERITED if name in os.environ},
+            ) as cluster,
+        ):
+            kind = "temporary data" if cluster.is_temporary else "data"
+            starting = f"starting {nodes} server{'s' * (nodes > 1)} with {kind} in {cluster.folder}"
+            console.print(f"{starting} …", markup=False, soft_wrap=True)
             startup = StartupWatch(cluster, console.print)
             while not (stopped.is_set() or startup.poll()):
                 stopped.wait(POLL_S)
             if not stopped.is_set():
+                _check_first_user(cluster)
                 _introduce(console, cluster, startup.elapsed_s)
                 _watch(cluster, stopped)
             console.print("stopping …")
@@ -86,12 +98,68 @@ def dev(
         raise CommandFailed(_one_line(error)) from None
 
 
+def _server_count(requested: int | None, folder: Path | None) -> int:
+    """Refuse to leave out a server that has data: the others could wait for it for ever."""
+    stored = [] if folder is None else list(filter(has_data, folder.glob("node[1-9]")))
+    highest = max((int(path.name[-1]) for path in stored), default=0)
+    if requested is not None and requested < highest:
+        raise CommandFailed(
+            f"{folder} has the data of node{highest}, which --nodes {requested} would not start; "
+            f"{_ANOTHER_CLUSTER}",
+            exit_code=2,
+        )
+    return requested or max(_NODES, highest)
+
+
+@contextmanager
+def _locked(folder: Path | None) -> Iterator[None]:
+    """Refuse a second cluster on ``folder``, before it writes to the logs of the first."""
+    with ExitStack() as stack:
+        if folder is not None:
+            try:
+                folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+                descriptor = os.open(folder, os.O_RDONLY)
+            except OSError as error:
+                why = os.strerror(error.errno or 0).lower()
+                message = f"cannot keep the data in {folder}: {why}; {_ANOTHER_CLUSTER}"
+                raise CommandFailed(message, exit_code=2) from None
+            stack.callback(os.close, descriptor)
+            if not try_lock(descriptor):
+                raise CommandFailed(f"{folder} is in use; {_ANOTHER_CLUSTER}", exit_code=2)
+        yield
+
+
+def _free_bolt_port(console: Console, count: int) -> int:
+    ports = range(BOLT_PORT, BOLT_PORT + count)
+    taken = next((port for port in ports if not are_free(port, 1) or has_listener(HOST, port)), 0)
+    if not taken:
+        return BOLT_PORT
+    console.print(f"[bold]port {taken} is in use, so drivers need the URL below[/bold]")
+    return free_run(count)
+
+
+def _has_first_user() -> bool:
+    return any(os.environ.get(name, "") not in ("", "none") for name in _FIRST_USER)
+
+
+def _check_first_user(cluster: LocalCluster) -> None:
+    """Only a new cluster takes the first user. Do not let one that was kept run open instead."""
+    if _has_first_user():
+        with suppress(KotobaError), Client(cluster.urls[0]) as anonymous:
+            anonymous.status()
+            raise CommandFailed(
+                f"the cluster in {cluster.folder} was created without a password, and would "
+                f"ignore KOTOBA_AUTH; {_ANOTHER_CLUSTER}",
+                exit_code=2,
+            )
+
+
 def _check_sign_on(oidc_file: Path, *, is_new: bool) -> None:
     try:
         check_oidc_file(oidc_file)
     except ValueError as error:
         raise CommandFailed(f"--oidc-file: {error}", exit_code=2) from None
-    if is_new and all(os.environ.get(name, "") in ("", "none") for name in _FIRST_USER):
+    if is_new and not _has_first_user():
         raise CommandFailed(
             "--oidc-file needs a first administrator: set KOTOBA_AUTH=name/password", exit_code=2
         )
@@ -145,7 +213,7 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
     console.print(f"\nFor the drivers of Neo4j: neo4j://{bolt_address}", soft_wrap=True)
     console.print(f"The HTTP API, to try in a browser: {first}/docs", soft_wrap=True)
     console.print(_how_to_join(cluster), markup=False, soft_wrap=True)
-    console.print("\nCtrl-C stops the cluster" + _what_stays(cluster))
+    console.print(f"\nCtrl-C stops the cluster{_what_stays(cluster)}", markup=False, soft_wrap=True)
 
 
 def _how_to_join(cluster: LocalCluster) -> str:
@@ -157,6 +225,7 @@ def _how_to_join(cluster: LocalCluster) -> str:
         "\nAnother server joins them with:\n\n"
         f"  kotoba-cluster --node-id={name} --address={_next_port(last.address)} "
         f"--peers={last.address} \\\n"
+        f"    --data-dir={shlex.quote(str(cluster.folder / name))} \\\n"
         f"    {bolt}--cluster-secret-file={shlex.quote(str(cluster.secret_file))}"
     )
 
@@ -168,7 +237,7 @@ def _next_port(address: str) -> str:
 
 def _what_stays(cluster: LocalCluster) -> str:
     if cluster.is_temporary:
-        return " and removes its data; keep it with --data-dir."
+        return " and removes its data."
     return f"; its data stays in {cluster.folder}."
 
 
