@@ -1,13 +1,25 @@
 """Tests the dashboard's graph page: contents, queries, editing and live changes."""
 
 from collections.abc import Iterator
+from datetime import date
+from pprint import pformat
 from typing import Any, Final
 
 import pytest
 
 from kotoba_client import Client, CreateEdge, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import CORE, Visitor, button, drawn, eventually, expect, place_of, run
+from tests.dashboard.visit import (
+    CORE,
+    Visitor,
+    button,
+    drawn,
+    eventually,
+    expect,
+    look,
+    place_of,
+    run,
+)
 
 pytestmark = pytest.mark.process
 
@@ -259,6 +271,65 @@ def test_an_edit_keeps_nan_and_infinity(page: Any, db: Client) -> None:
     expect(panel.get_by_role("button", name="Edit")).to_be_visible()
     saved = find(db, "Gauge").properties
     assert repr([saved["gap"], saved["range"]]) == "[nan, [nan, 'NaN', -inf]]"
+
+
+@pytest.mark.slow
+def test_an_edit_keeps_the_type_of_each_value(page: Any, db: Client) -> None:
+    edits = {  # as stored, as shown, as entered, and as stored then
+        "price": (2.5, "2.5", "3.0", 3.0),
+        "whole": (3.0, "3.0", "4", 4.0),
+        "huge": (1e16, "1e16", "20000000000000000", 2e16),
+        "vector": ([1.0, 2.5], "[1.0, 2.5]", "[1.0, 2, 3]", [1.0, 2.0, 3.0]),
+        "counts": ([1, 2], "[1, 2]", "[1, 3]", [1, 3]),
+        "serial": (2**62, str(2**62), str(2**62 + 1), 2**62 + 1),
+        "zip": ("01234", "01234", "12345", "12345"),
+        "answer": ("true", "true", "null", "null"),
+        "quote": ("1.0", "1.0", '"NaN"', '"NaN"'),
+        "sold": (True, "true", "false", False),
+        "day": (date(2030, 1, 31), "2030-01-31", "2030-02-01", date(2030, 2, 1)),
+    }
+    untouched = {"name": "Typed", "kept": [2.0, -0.0], "lines": "a\r\nb", "raw": b"\x01"}
+    db.create_node("Typed", untouched | {name: row[0] for name, row in edits.items()})
+    panel = edit(page, "Typed")
+    for name, (_, shown, entered, _) in edits.items():
+        field = panel.get_by_label(f"Value of {name}")
+        expect(field).to_have_value(shown)
+        field.fill(entered)
+    look(page, "the form")
+    button(panel, "Save").click()
+    expect(panel.locator(".properties")).to_contain_text("[1.0, 2.0, 3.0]")
+    expected = untouched | {name: row[-1] for name, row in edits.items()}
+    assert pformat(find(db, "Typed").properties) == pformat(expected)
+
+
+@pytest.mark.slow
+def test_only_a_choice_changes_the_type_of_a_value(page: Any, db: Client) -> None:
+    db.create_node("Chosen", {"name": "Chosen", "count": 1, "whole": 3.0, "tags": ["a"]})
+    panel = edit(page, "Chosen")
+
+    def refuse(reason: str) -> None:
+        button(panel, "Save").click()
+        expect(panel.get_by_role("alert")).to_contain_text(reason)
+
+    panel.get_by_label("Value of count").fill("1.5")
+    refuse("count is not a valid integer")
+    panel.get_by_label("Type of count").select_option("float")
+    panel.get_by_label("Value of tags").fill('["a", b]')
+    refuse("tags is not a valid list")
+    panel.get_by_label("Type of tags").select_option("string")
+    panel.get_by_label("Type of whole").select_option("integer")
+    panel.get_by_label("Value of whole").fill("3")
+    button(panel, "Add a property").click()
+    panel.get_by_label("Value of the new property").fill("2.0")
+    expect(panel.get_by_label("Type of the new property")).to_have_value("float")
+    for name, reason in (("", "needs a name"), ("count", "Two properties are named count")):
+        panel.get_by_label("Property", exact=True).last.fill(name)
+        refuse(reason)
+    panel.get_by_label("Property", exact=True).last.fill("new")
+    button(panel, "Save").click()
+    expect(button(panel, "Edit")).to_be_visible()
+    expected = {"name": "Chosen", "count": 1.5, "whole": 3, "tags": '["a", b]', "new": 2.0}
+    assert pformat(find(db, "Chosen").properties) == pformat(expected)
 
 
 @pytest.mark.slow

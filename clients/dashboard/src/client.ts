@@ -42,9 +42,13 @@ export const client = new Client(root, { ...options, database });
 const clients = new Map([[pageDatabase, client]]);
 
 export function clientOf(name: string): Client {
-  const found = clients.get(name) ?? new Client(root, { ...options, database: name });
+  const found = clients.get(name) ?? newClient(name);
   clients.set(name, found);
   return found;
+}
+
+export function newClient(name: string, ownFetch?: typeof fetch): Client {
+  return new Client(root, { ...options, database: name, fetch: ownFetch });
 }
 
 /** Calls `listener` whenever a request is retried. */

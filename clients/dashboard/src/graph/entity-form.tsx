@@ -2,23 +2,38 @@
 
 import { useSignal } from "@preact/signals";
 import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba-client";
-import { fromJson, toJson } from "kotoba-client/json";
 import { clientOf } from "../client.js";
 import { CloseIcon } from "../icons.js";
 import { countAll } from "./contents.js";
 import { drawnDatabase, renew } from "./drawing.js";
+import { useExact } from "./exact.js";
+import { type Field, fieldOf, typeOfField, TYPES, valueOf } from "./fields.js";
 import { lineOf } from "./json.js";
 import { inReadingOrder, isEdge } from "./names.js";
 
-interface Field {
-  readonly id: number;
-  name: string;
-  value: string;
+interface Props {
+  readonly entity: Entity;
+  readonly onDone: () => void;
 }
 
-export function EntityForm({ entity: newest, onDone }: { entity: Entity; onDone: () => void }) {
-  // Keep the version that filled the form. Saving against a later one would undo its changes.
-  const entity = useSignal(newest).value;
+export function EntityForm({ entity, onDone }: Props) {
+  // Read only once. Saving against a later version than the form's would undo its changes.
+  const exact = useExact(useSignal(entity).value);
+  if (exact === undefined) return null;
+  if (!(exact instanceof KotobaError)) return <Form entity={exact} onDone={onDone} />;
+  return (
+    <div class="editing">
+      <p class="wrong" role="alert">
+        {exact.message}
+      </p>
+      <button type="button" onClick={onDone}>
+        Cancel
+      </button>
+    </div>
+  );
+}
+
+function Form({ entity, onDone }: Props) {
   const fields = useSignal<readonly Field[]>(fieldsOf(entity));
   const labels = useSignal(isEdge(entity) ? "" : entity.labels.join(", "));
   const why = useSignal("");
@@ -55,29 +70,13 @@ export function EntityForm({ entity: newest, onDone }: { entity: Entity; onDone:
           />
         </label>
       )}
-      {fields.value.map(({ id, name, value }) => (
-        <div key={id} class="field">
-          <input
-            aria-label="Property"
-            placeholder="property"
-            value={name}
-            onInput={(event) => change(id, { name: event.currentTarget.value })}
-          />
-          <input
-            aria-label={`Value of ${name || "the new property"}`}
-            placeholder="value"
-            value={value}
-            onInput={(event) => change(id, { value: event.currentTarget.value })}
-          />
-          <button
-            type="button"
-            class="bare"
-            aria-label={`Remove ${name}`}
-            onClick={() => (fields.value = fields.value.filter((one) => one.id !== id))}
-          >
-            <CloseIcon />
-          </button>
-        </div>
+      {fields.value.map((field) => (
+        <FieldRow
+          key={field.id}
+          field={field}
+          onChange={(part) => change(field.id, part)}
+          onRemove={() => (fields.value = fields.value.filter(({ id }) => id !== field.id))}
+        />
       ))}
       <button
         type="button"
@@ -86,9 +85,6 @@ export function EntityForm({ entity: newest, onDone }: { entity: Entity; onDone:
       >
         Add a property
       </button>
-      <p class="quiet">
-        Values are JSON, or else strings. Put a number in double quotes to keep it a string.
-      </p>
       {why.value && (
         <p class="wrong" role="alert">
           {why.value}
@@ -106,43 +102,73 @@ export function EntityForm({ entity: newest, onDone }: { entity: Entity; onDone:
   );
 }
 
+function FieldRow({
+  field,
+  onChange,
+  onRemove,
+}: {
+  field: Field;
+  onChange: (part: Partial<Field>) => void;
+  onRemove: () => void;
+}) {
+  const { name, text, stored } = field;
+  const subject = name || "the new property";
+  const valueProps = {
+    "aria-label": `Value of ${subject}`,
+    placeholder: "value",
+    value: text,
+    onInput: (event: { currentTarget: { value: string } }) =>
+      onChange({ text: event.currentTarget.value }),
+  };
+  const hasLines = typeof stored === "string" && stored.includes("\n");
+  return (
+    <div class="field">
+      <input
+        aria-label="Property"
+        placeholder="property"
+        value={name}
+        onInput={(event) => onChange({ name: event.currentTarget.value })}
+      />
+      <select
+        aria-label={`Type of ${subject}`}
+        value={typeOfField(field)}
+        onChange={(event) => onChange({ type: event.currentTarget.value })}
+      >
+        {TYPES.map((type) => (
+          <option key={type}>{type}</option>
+        ))}
+      </select>
+      {hasLines ? <textarea rows={3} {...valueProps} /> : <input {...valueProps} />}
+      <button type="button" class="bare" aria-label={`Remove ${name}`} onClick={onRemove}>
+        <CloseIcon />
+      </button>
+    </div>
+  );
+}
+
 function fieldsOf({ properties }: Entity): Field[] {
-  return inReadingOrder(Object.keys(properties)).map((name, id) => ({
-    id,
-    name,
-    value: fieldText(properties[name]),
-  }));
+  const names = inReadingOrder(Object.keys(properties));
+  return names.map((name, id) => fieldOf(id, name, properties[name]));
 }
 
 function newField(fields: readonly Field[]): Field {
-  return { id: Math.max(-1, ...fields.map(({ id }) => id)) + 1, name: "", value: "" };
+  return { id: Math.max(-1, ...fields.map(({ id }) => id)) + 1, name: "", text: "" };
 }
 
-/** Shows a string unquoted, unless it would parse as another type or lose its line breaks. */
-function fieldText(value: unknown): string {
-  return typeof value === "string" && valueOf(value) === value && !/[\r\n]/.test(value)
-    ? value
-    : lineOf(value);
-}
-
-const STRING_OR_NON_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
-
-function valueOf(text: string): Value {
-  const json = text.replace(STRING_OR_NON_FINITE, (token) =>
-    token.startsWith('"') ? token : toJson(Number(token)),
-  );
-  try {
-    return fromJson(json) as Value;
-  } catch {
-    return text;
+/** Throws a RangeError if a value would be lost, or is not of its type. */
+function valuesOf(fields: readonly Field[]): Map<string, Value> {
+  const values = new Map<string, Value>();
+  for (const field of fields.filter(({ name, text }) => name || text)) {
+    if (!field.name) throw new RangeError("A property needs a name.");
+    if (values.has(field.name)) throw new RangeError(`Two properties are named ${field.name}.`);
+    values.set(field.name, valueOf(field) as Value);
   }
+  return values;
 }
 
 /** Writes only the changed properties. Removed ones are sent as null. */
 async function write(entity: Entity, fields: readonly Field[], labels: string): Promise<void> {
-  const wanted = new Map(
-    fields.filter(({ name }) => name).map(({ name, value }) => [name, valueOf(value)]),
-  );
+  const wanted = valuesOf(fields);
   const before = new Map(Object.entries(entity.properties));
   const removed = [...before.keys()]
     .filter((name) => !wanted.has(name))

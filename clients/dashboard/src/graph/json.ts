@@ -1,6 +1,6 @@
 /** JSON pretty-printing. Preserves values that `JSON` would corrupt. */
 
-import { toJson } from "kotoba-client/json";
+import { toJson, Written } from "kotoba-client/json";
 
 const WIDTH = 88;
 
@@ -33,7 +33,7 @@ export function valueText(value: unknown): string {
   return typeof value === "string" ? value : (typedText(value) ?? lineOf(value));
 }
 
-const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
+export const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
 
 /** Formats a temporal value, a point, or a list of them. Returns undefined for other values. */
 export function typedText(value: unknown): string | undefined {
@@ -50,8 +50,10 @@ export function typedText(value: unknown): string | undefined {
   return TEMPORAL.includes(kind) ? String(content) : undefined;
 }
 
-function isOpen(value: unknown): value is object {
-  return typeof value === "object" && value !== null && !(value instanceof Uint8Array);
+/** True for a list or a map. */
+export function isOpen(value: unknown): value is object {
+  const isScalar = value instanceof Uint8Array || value instanceof Written;
+  return typeof value === "object" && value !== null && !isScalar;
 }
 
 function fieldsOf(value: object): [string, unknown][] {

@@ -1,7 +1,7 @@
 /** Panel for the selected node or edge: properties, neighbours and edit actions. */
 
 import { useSignal } from "@preact/signals";
-import type { Edge, Entity } from "kotoba-client";
+import { type Edge, type Entity, KotobaError } from "kotoba-client";
 import { clientOf } from "../client.js";
 import { hasDatabases } from "../databases.js";
 import { Confirm, CopyButton, count, Panel } from "../parts.js";
@@ -9,6 +9,7 @@ import { encoding } from "../picture/encoding.js";
 import { type Details, details } from "./details.js";
 import { drawnDatabase, remove, selected } from "./drawing.js";
 import { EntityForm } from "./entity-form.js";
+import { useExact } from "./exact.js";
 import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { inReadingOrder, isEdge, isVirtual, nameOf, shortCid } from "./names.js";
@@ -26,6 +27,8 @@ export function Selection({ entity }: { entity: Entity }) {
   };
   const known = details.value?.cid === entity.cid ? details.value : undefined;
   const isRestricted = restricted.value.has(drawnDatabase.value);
+  const exact = useExact(isRestricted || isVirtual(entity) ? undefined : entity);
+  const isExact = !(exact instanceof KotobaError) && exact?.version === entity.version;
   return (
     <Panel
       label="Selected"
@@ -43,7 +46,7 @@ export function Selection({ entity }: { entity: Entity }) {
       {mode.value === "edit" ? (
         <EntityForm entity={entity} onDone={look} />
       ) : (
-        <Properties properties={entity.properties} />
+        <Properties properties={(isExact ? exact : entity).properties} />
       )}
       {mode.value === "history" && <Versions cid={entity.cid} />}
       {mode.value === "look" && !isEdge(entity) && known && <Neighbours details={known} />}
