@@ -2379,7 +2379,7 @@ export interface components {
             every_s?: number | null;
             /**
              * Full Every S
-             * @description With `every_s`: the interval between full backups.
+             * @description With `every_s`: the interval between full backups. Null keeps the current value, initially a day.
              */
             full_every_s?: number | null;
             /**
