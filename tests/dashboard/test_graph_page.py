@@ -278,7 +278,7 @@ def test_an_edit_keeps_the_type_of_each_value(page: Any, db: Client) -> None:
     edits = {  # as stored, as shown, as entered, and as stored then
         "price": (2.5, "2.5", "3.0", 3.0),
         "whole": (3.0, "3.0", "4", 4.0),
-        "huge": (1e16, "1e16", "20000000000000000", 2e16),
+        "huge": (2.0**53, f"{2**53}.0", "20000000000000000", 2e16),
         "vector": ([1.0, 2.5], "[1.0, 2.5]", "[1.0, 2, 3]", [1.0, 2.0, 3.0]),
         "counts": ([1, 2], "[1, 2]", "[1, 3]", [1, 3]),
         "serial": (2**62, str(2**62), str(2**62 + 1), 2**62 + 1),

@@ -85,12 +85,12 @@ function Form({ entity, onDone }: Props) {
       >
         Add a property
       </button>
-      {why.value && (
-        <p class="wrong" role="alert">
-          {why.value}
-        </p>
-      )}
       <div class="buttons end">
+        {why.value && (
+          <p class="wrong" role="alert">
+            {why.value}
+          </p>
+        )}
         <button type="submit" class="main">
           Save
         </button>
