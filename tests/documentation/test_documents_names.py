@@ -13,7 +13,7 @@ from tests.documents import DOCUMENTS, ROOT, prose_of
 NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|ya?ml|md))`")
 LINK: Final = re.compile(r'(?:\]\(|\bsrc(?:set)?=")(?!https?:)([^\s)"]+)')
 PAGE: Final = re.compile(r"\bdocs/[\w/-]+\.(?:md|png)(?:#[\w-]+)?")
-SKIPPED: Final = {"node_modules", "__pycache__", "site", "data", "dist", "build"}
+SKIPPED: Final = {"node_modules", "__pycache__", "site", "data", "dev-data", "dist", "build"}
 
 
 @cache

@@ -91,9 +91,6 @@ class _ProcessSettings(BaseSettings):
     """Address at which this server listens for Bolt, the protocol of Neo4j's drivers, with the same
     API keys and TLS. Default: the host of --address, with port 7687 for 8080, 7688 for 8081, and so
     on; if another program has that port, 10000 higher."""
-    bolt: bool = setting_field(True, Subject.COMMON)
-    """Listen for Bolt; --no-bolt turns it off. On a data folder that a release before 0.10.0
-    created, Bolt is off unless this option or --bolt-address is given."""
     peer_address: str | None = setting_field(None, Subject.COMMON)
     """Separate address at which this server listens for peers; --peers then lists such addresses.
     Required for TLS between peers. With 0.0.0.0, peers use the host of --advertise."""
@@ -112,6 +109,9 @@ class _ProcessSettings(BaseSettings):
     auth_file: Path | None = setting_field(None, Subject.COMMON)
     """File with name/password of the first admin user, the same on all servers that create the
     cluster. Every client then needs credentials from the start. An existing cluster ignores it."""
+    bolt: bool = setting_field(True, Subject.NETWORK)
+    """Listen for Bolt; --no-bolt turns it off. On a data folder that a release before 0.10.0
+    created, Bolt is off unless this option or --bolt-address is given."""
     bolt_advertise: str | None = setting_field(None, Subject.NETWORK)
     """Address at which drivers reach Bolt, for neo4j:// URLs. Default: --bolt-address; with
     0.0.0.0, its port at the host of --advertise."""
