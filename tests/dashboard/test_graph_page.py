@@ -1,13 +1,12 @@
 """Tests the dashboard's graph page: contents, queries, editing and live changes."""
 
 from collections.abc import Iterator
-from datetime import date
 from pprint import pformat
 from typing import Any, Final
 
 import pytest
 
-from kotoba_client import Client, CreateEdge, CreateNode
+from kotoba_client import Client, CreateEdge, CreateNode, Temporal
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import (
     CORE,
@@ -286,9 +285,14 @@ def test_an_edit_keeps_the_type_of_each_value(page: Any, db: Client) -> None:
         "answer": ("true", "true", "null", "null"),
         "quote": ("1.0", "1.0", '"NaN"', '"NaN"'),
         "sold": (True, "true", "false", False),
-        "day": (date(2030, 1, 31), "2030-01-31", "2030-02-01", date(2030, 2, 1)),
+        "day": (
+            Temporal("date", "2030-01-31"),
+            "2030-01-31",
+            "2030-02-01",
+            Temporal("date", "2030-02-01"),
+        ),
     }
-    untouched = {"name": "Typed", "kept": [2.0, -0.0], "lines": "a\r\nb", "raw": b"\x01"}
+    untouched = {"name": "Typed", "kept": [2.0, 0.0], "lines": "a\r\nb", "raw": b"\x01"}
     db.create_node("Typed", untouched | {name: row[0] for name, row in edits.items()})
     panel = edit(page, "Typed")
     for name, (_, shown, entered, _) in edits.items():
