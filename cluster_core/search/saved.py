@@ -44,6 +44,8 @@ class _Manifest(msgspec.Struct, frozen=True):
     """The turn of each partition's mode."""
     rows: RowImage
     checksums: dict[str, bytes]
+    is_marked: bool = False
+    """True if the store has recorded its watermark (``save_marks.py``)."""
 
 
 class SavedCopies:
@@ -76,7 +78,7 @@ class SavedCopies:
                 raise OSError("the disk has too little free space")
             structure.save(draft / "structure")
             checksums = _checksums(draft / "structure")
-            manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums)
+            manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums, True)
             _write_manifest(draft / "manifest", manifest)
             self.remove(index.id)
             draft.rename(self._folder / str(index.id))
@@ -89,14 +91,21 @@ class SavedCopies:
         try:
             manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
             rows = manifest.rows._replace(watermark=watermark)
-            _write_manifest(folder / "manifest.new", msgspec.structs.replace(manifest, rows=rows))
+            _write_manifest(
+                folder / "manifest.new",
+                msgspec.structs.replace(manifest, rows=rows, is_marked=True),
+            )
             (folder / "manifest.new").replace(folder / "manifest")
         except OSError, ValueError, msgspec.DecodeError:
             return False
         return True
 
     def load(
-        self, index: IndexDefinition, divergences: int, structure: Structure[Any, Any]
+        self,
+        index: IndexDefinition,
+        divergences: int,
+        mark: Timestamp,
+        structure: Structure[Any, Any],
     ) -> tuple[VersionedRows, dict[int, int]] | None:
         """Fill ``structure``, and return the rows and the turns. An unusable copy is removed."""
         folder = self._folder / str(index.id)
@@ -104,6 +113,8 @@ class SavedCopies:
             return None
         try:
             manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
+            if manifest.is_marked and manifest.rows.watermark > mark:
+                raise ValueError("it is newer than the store")
             if manifest.checksums != _checksums(folder / "structure"):
                 raise ValueError("its files are damaged")
             rows = VersionedRows.restored(manifest.rows, of_relationships=index.for_relationships)

@@ -458,6 +458,7 @@ class Database:
         """The vector and full-text indexes, which are imported on first use too."""
         from cluster_core.coordinator.derived.search.feed import VersionFeed
         from cluster_core.coordinator.derived.search.indexes import SearchIndexes
+        from cluster_core.coordinator.derived.search.save_marks import SaveMarks
         from cluster_core.search.saved import SavedCopies
 
         folder, cluster = self._search_folder, self._server.initial_cluster
@@ -473,6 +474,7 @@ class Database:
             ),
             self._server.budgets.search_workers,
             None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
+            SaveMarks(self.engine, self.id),
             self._server.search_metrics,
             self.config.storage.search_index_bytes_max,
             self._server.memory,

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import time
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -93,6 +94,23 @@ async def short_run(folder, statement, **replication):
     async with started(folder, **replication) as node:
         await rows_of(node, "CALL db.awaitIndexes()")
         return await rows_of(node, statement), node.node.search_metrics.builds
+
+
+async def test_a_copy_that_is_newer_than_its_store_is_not_loaded(tmp_path):
+    """The earlier store is first used without the copy, so that its clock and logs overtake it."""
+    later, earlier = tmp_path / "later", tmp_path / "earlier"
+    async with started(later) as node:
+        await fill(node, later, 1)
+    shutil.copytree(later, earlier)
+    await short_run(later, "MATCH (n:D {k: 7}) SET n.t = 'w2', n.v = [0]")
+    with patch.object(upkeep.Upkeep, "_save", AsyncMock()):
+        async with started(earlier) as node:
+            for _ in range(10):
+                await rows_of(node, "CREATE (:Other)")
+    shutil.rmtree(earlier / "search")
+    shutil.copytree(later / "search", earlier / "search")
+    assert await short_run(earlier, SEARCHES) == ([[1], [2]], 2)
+    assert await short_run(earlier, SEARCHES) == ([[1], [2]], 0)
 
 
 async def test_a_stop_saves_the_latest_writes(tmp_path, monkeypatch):

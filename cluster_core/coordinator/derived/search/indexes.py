@@ -19,6 +19,7 @@ from cluster_core.coordinator.derived.search.local_index import (
     Resources,
 )
 from cluster_core.coordinator.derived.search.memory import SearchMemory
+from cluster_core.coordinator.derived.search.save_marks import SaveMarks
 from cluster_core.coordinator.derived.search.upkeep import Upkeep
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import KotobaError, Unavailable
@@ -53,6 +54,7 @@ class SearchIndexes:
         feed: VersionFeed,
         workers: Workers,
         saved: SavedCopies | None,
+        marks: SaveMarks,
         metrics: SearchMetrics,
         bytes_max: int,
         budget: MemoryBudget,
@@ -78,6 +80,7 @@ class SearchIndexes:
             feed,
             workers,
             saved,
+            marks,
             metrics,
             self._memory,
             sharding.held,
@@ -202,6 +205,7 @@ class SearchIndexes:
                 self._has_read_catalog = True
                 for dropped in sorted(self.local.keys() - declared.keys()):
                     await self._drop(dropped)
+                    self._resources.marks.forget(dropped)
                 if kept != declared.keys() and (saved := self._resources.saved) is not None:
                     kept = set(declared)
                     await self.workers.background(partial(saved.keep_only, kept))

@@ -16,8 +16,9 @@ has one, and is renewed when there is room.
 
 A saved copy is loaded even if the replicas have moved. It is not used if it belongs to another
 cluster, disaster recovery, definition or format, if a mode has changed or a replica has diverged,
-if it exceeds the budget, or if the change log no longer reaches back to its watermark. To
-prevent the last after a long stop, garbage collection waits until the copies are loaded.
+if it is newer than the store or exceeds the budget, or if the change log no longer reaches back to
+its watermark. To prevent the last after a long stop, garbage collection waits until the copies are
+loaded.
 """
 
 import asyncio
@@ -40,6 +41,7 @@ from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.memory import SearchMemory
 from cluster_core.coordinator.derived.search.pacing import BuildPacing
+from cluster_core.coordinator.derived.search.save_marks import SaveMarks
 from cluster_core.coordinator.derived.version_source import ChangeCursor, PartitionState
 from cluster_core.errors import (
     HistoryCollected,
@@ -87,6 +89,7 @@ class Resources:
     feed: VersionFeed
     workers: Workers
     saved: SavedCopies | None
+    marks: SaveMarks
     metrics: SearchMetrics
     memory: SearchMemory
     held: Callable[[], frozenset[Partition] | None]
@@ -581,7 +584,8 @@ class LocalIndex:
 
     async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
         cursor, structure = self._feed.start(), await self._structure()
-        load = partial(saved.load, self.definition, self._feed.divergences(), structure)
+        mark = self._resources.marks.of(self.definition.id)
+        load = partial(saved.load, self.definition, self._feed.divergences(), mark, structure)
         if (found := await self._resources.workers.background(load)) is None:
             return None
         rows, turns = found

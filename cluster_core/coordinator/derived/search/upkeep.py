@@ -13,6 +13,7 @@ from typing import Final
 
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.derived.search.local_index import (
     RETAINED_MS,
     Content,
@@ -143,15 +144,25 @@ class Upkeep:
         if content.saved_revision != content.rows.revision:
             return False
         definition, divergences = self._index.definition, self._resources.feed.divergences()
-        extend = partial(saved.extend, definition, divergences, content.rows.watermark)
-        return await self._resources.workers.background(extend)
+        watermark = content.rows.watermark
+        extend = partial(saved.extend, definition, divergences, watermark)
+        return await self._mark(watermark) and await self._resources.workers.background(extend)
+
+    async def _mark(self, watermark: Timestamp) -> bool:
+        """Return False if the store cannot record the save, which must then be left out."""
+        with suppress(KotobaError):  # the server learns of a failed store from its own next write
+            return await self._resources.marks.record(self._index.definition.id, watermark)
+        return False
 
     async def _replace_copy(self, saved: SavedCopies, content: Content) -> None:
         definition, rows = self._index.definition, content.rows
         revision = rows.revision if rows.is_settled else None
         turns = {partition: state.turn for partition, state in content.cursor.states.items()}
         divergences = self._resources.feed.divergences()
-        save = partial(saved.save, definition, divergences, turns, rows.image(), content.structure)
+        image = rows.image()
+        save = partial(saved.save, definition, divergences, turns, image, content.structure)
+        if not await self._mark(image.watermark):
+            return
         try:
             await self._resources.workers.background(save)
             content.saved_revision = revision
