@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import time
 from contextlib import asynccontextmanager, suppress
+from unicodedata import unidata_version
 from unittest.mock import AsyncMock, patch
 
 import pytest
@@ -13,6 +14,7 @@ from cluster_core.common.config import ClusterConfig, ReplicationConfig
 from cluster_core.coordinator.derived.search import indexes, local_index, upkeep
 from cluster_core.replication import mvcc_gc
 from cluster_core.search.saved import SavedCopies
+from cluster_core.search.text import structure as text_structure
 from cluster_core.server import lifecycle
 from tests.cluster_core.cypher.town import rows_of
 from tests.waiting import eventually
@@ -111,6 +113,22 @@ async def test_a_copy_that_is_newer_than_its_store_is_not_loaded(tmp_path):
     shutil.copytree(later / "search", earlier / "search")
     assert await short_run(earlier, SEARCHES) == ([[1], [2]], 2)
     assert await short_run(earlier, SEARCHES) == ([[1], [2]], 0)
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+async def test_short_runs_replace_a_copy_of_another_unicode_version(
+    tmp_path, monkeypatch, is_large
+):
+    """A small copy is replaced before the first search, and a large one by the stop."""
+    with patch.object(text_structure, "unidata_version", "1.1.0"):
+        async with started(tmp_path) as node:
+            await fill(node, tmp_path, 1)
+    if is_large:
+        monkeypatch.setattr(local_index, "QUICK_BUILD_BYTES", 0)
+        monkeypatch.setattr(local_index, "REPLACE_AFTER_S", 600.0)
+    assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], int(not is_large))
+    assert (tmp_path / "search/2/structure/unicode").read_text() == unidata_version
+    assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], 0)
 
 
 async def test_a_stop_saves_the_latest_writes(tmp_path, monkeypatch):

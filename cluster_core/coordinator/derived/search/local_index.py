@@ -77,6 +77,8 @@ allows it between one and two times that, at random, so that they do not all bui
 """
 OLD_COPY_MS: Final = 60_000
 """An older copy is saved again after its load, or each restart would read the same change log."""
+QUICK_BUILD_BYTES: Final = 16 << 20
+"""A smaller copy that misses words is not loaded, since a search can wait for its rebuild."""
 CATCH_UP_EVERY_S: Final = 0.5
 _CHANGES_PER_TURN: Final = 1_000
 _ADD_US: Final = 50
@@ -127,6 +129,11 @@ class Content:
     def has_build_backlog(self) -> bool:
         """True while rows of its build wait for the library's index, which slows searches."""
         return self.built_rows > 0 and self.structure.backlog > self.rows.count - self.built_rows
+
+    @property
+    def misses_words(self) -> bool:
+        """True if it was built with another Unicode version, which knew other letters."""
+        return self.structure.is_stale and not self.structure.is_reduced
 
     @property
     def size_bytes(self) -> int:
@@ -591,6 +598,8 @@ class LocalIndex:
         rows, turns = found
         cursor.states = {partition: PartitionState(turn) for partition, turn in turns.items()}
         content = Content(rows, structure, cursor, rows.revision)
+        if content.misses_words and content.size_bytes < QUICK_BUILD_BYTES:
+            return None
         if point.timestamp < rows.watermark:
             point = await self._feed.now()
         if point.timestamp < rows.watermark or not turns.keys() <= point.applied.keys():

@@ -60,10 +60,12 @@ class Upkeep:
         self.task: Final = spawn(self._run(), name="search index upkeep")
 
     async def save_for_stop(self, point: ReadPoint | None, deadline: float) -> None:
-        """Save the index with its backlog. A build or load that is still running is given up."""
+        """Save the index with its backlog. A first build or a load that still runs is given up."""
         index, saved = self._index, self._resources.saved
         if point is not None:
             await index.finish_renewal((deadline - self._now()) / 4)
+            if saved is not None and index.current is not None and index.current.misses_words:
+                await self._rebuild_for_stop(saved, point, deadline)
         if saved is None or (content := index.valid()) is None:
             return
         if point is not None and point.timestamp > content.rows.watermark:
@@ -73,6 +75,19 @@ class Upkeep:
         is_unchanged = content.saved_revision == content.rows.revision
         if is_unchanged or self._now() + content.size_bytes / SAVED_BYTES_PER_S < deadline:
             await self._save(saved, content)
+
+    async def _rebuild_for_stop(
+        self, saved: SavedCopies, point: ReadPoint, deadline: float
+    ) -> None:
+        """Replace content that misses words. If the time is too short, the next start builds it."""
+        async with self._saving:
+            self._index.discard()
+            await self._resources.workers.background(
+                partial(saved.remove, self._index.definition.id)
+            )
+        with suppress(TimeoutError, KotobaError):
+            async with asyncio.timeout((deadline - self._now()) * 3 / 4):
+                await self._index.at(point)
 
     async def _run(self) -> None:
         while True:
