@@ -9,7 +9,7 @@ Where sorting the edges takes about as long as the algorithm, a separate generat
 caller can keep it for the next run. The ``*_bytes`` function covers both.
 
 A result depends on the numbering of the nodes, but never on the order of the edges: floating-point
-sums run over sorted adjacency lists, and ties go to the lowest number.
+sums run over sorted adjacency lists, and ties go to the lowest number, or by a seed.
 
 scipy is imported inside the generators, so neither the server's start nor its event loop waits.
 """

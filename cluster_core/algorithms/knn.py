@@ -8,6 +8,8 @@ propose a few *candidates* for each node instead:
   recall on a sample of nodes. If that would cost more than scoring all pairs, all are scored.
 
 Candidates are scored like any other pair, so an approximate result has exact scores.
+
+Ties go by a seeded hash of the pair. Were they to go to the same nodes, those would become hubs.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,7 +18,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
-from cluster_core.algorithms.graph import shuffled
+from cluster_core.algorithms.graph import random_bits, shuffled
 from cluster_core.algorithms.property_similarity import Measure, Numbers, Vectors, pages
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.primitives.arrays import EMPTY, Array, spread
@@ -76,17 +78,18 @@ def knn_bytes(nodes: int, count: int, widths: Sequence[int]) -> int:
     block = min(min(nodes, _BLOCK_NODES) * nodes, _BLOCK_PAIRS + nodes)
     node_items = min(2 * count + 1, nodes) * max(widths)
     candidates = min(nodes * node_items, STEP_ITEMS + node_items)
-    return 64 * nodes * (2 + count) + 56 * block + 32 * candidates
+    return 64 * nodes * (3 + count) + 56 * block + 32 * candidates
 
 
 def knn(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[Neighbours]:
     """Return pairs by their first node and then by rank. There must be at least two nodes."""
     count = min(search.per_node, nodes - 1)
-    shortlist = yield from _shortlist(measures, nodes, search)
+    ties = _Ties(*random_bits(search.seed).random_raw((2, nodes)) | 1)
+    shortlist = yield from _shortlist(measures, ties, nodes, search)
     if shortlist is None:
-        best = yield from _among_all(measures, nodes, np.arange(nodes), count)
+        best = yield from _among_all(measures, ties, nodes, np.arange(nodes), count)
     else:
-        best = yield from _among_candidates(shortlist, np.arange(nodes), count)
+        best = yield from _among_candidates(shortlist, ties, np.arange(nodes), count)
     seconds, scores = best
     is_kept = scores >= search.cutoff
     firsts = np.arange(nodes, dtype=np.int32).repeat(is_kept.sum(axis=1))
@@ -97,7 +100,29 @@ def knn(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[Neighb
 # Ranking.
 
 
-def _among_all(measures: Sequence[Measure], nodes: int, chosen: Array, count: int) -> Steps[_Best]:
+class _Ties(NamedTuple):
+    """Two random odd numbers for each node. Their product is a multiplicative hash of a pair."""
+
+    as_first: Array
+    as_second: Array
+
+    def ranks(self, firsts: Array | int, seconds: Array) -> Array:
+        ranks: Array = self.as_first[firsts] * self.as_second[seconds]
+        return ranks
+
+    def offsets(self, nodes: Array, bounds: Array) -> Array:
+        """Return a random number below each of ``bounds``, which is the same in every call."""
+        offsets: Array = (self.as_first[nodes] >> 1).astype(np.int64) % np.maximum(bounds, 1)
+        return offsets
+
+    def sorted_by(self, values: Array) -> Array:
+        """Return the nodes in the order of their values, and equal ones shuffled."""
+        return np.lexsort([self.as_second, values])
+
+
+def _among_all(
+    measures: Sequence[Measure], ties: _Ties, nodes: int, chosen: Array, count: int
+) -> Steps[_Best]:
     seconds, best = np.empty((len(chosen), count), np.int32), np.empty((len(chosen), count))
     size = min(1 + _BLOCK_PAIRS // nodes, _BLOCK_NODES)
     for begin in range(0, len(chosen), size):
@@ -107,23 +132,25 @@ def _among_all(measures: Sequence[Measure], nodes: int, chosen: Array, count: in
             scores += yield from measure.score_all(block)
         scores /= len(measures)
         scores[np.arange(len(block)), block] = -1
-        seconds[page], best[page] = _highest(scores, count)
+        seconds[page], best[page] = _highest(ties, block, scores, count)
         yield array_work(scores.size + 10 * count * len(block))
     return seconds, best
 
 
-def _highest(scores: Array, count: int) -> _Best:
-    """Return the columns of each row's highest scores, and those. Ties go to the first column."""
+def _highest(ties: _Ties, block: Array, scores: Array, count: int) -> _Best:
+    """Return the columns of each row's highest scores, and those."""
     least = np.partition(scores, -count, axis=1)[:, -count, None]
     is_chosen = scores >= least
     for row in ((excess := is_chosen.sum(axis=1) - count) > 0).nonzero()[0].tolist():
-        is_chosen[row, (scores[row] == least[row]).nonzero()[0][-excess[row] :]] = False
+        tied = (scores[row] == least[row]).nonzero()[0]
+        losers = ties.ranks(block[row], tied).argpartition(-excess[row])[-excess[row] :]
+        is_chosen[row, tied[losers]] = False
     columns = (np.flatnonzero(is_chosen) % scores.shape[1]).reshape(-1, count)
-    return _ranked(columns, np.take_along_axis(scores, columns, axis=1), count)
+    return _ranked(ties, block, columns, np.take_along_axis(scores, columns, axis=1), count)
 
 
-def _ranked(others: Array, scores: Array, count: int) -> _Best:
-    order = np.lexsort([others, -scores])[:, :count]
+def _ranked(ties: _Ties, block: Array, others: Array, scores: Array, count: int) -> _Best:
+    order = np.lexsort([ties.ranks(block[:, None], others), -scores])[:, :count]
     return np.take_along_axis(others, order, axis=1), np.take_along_axis(scores, order, axis=1)
 
 
@@ -139,61 +166,72 @@ class _Shortlist(NamedTuple):
     node_us: float
 
 
-def _among_candidates(shortlist: _Shortlist, chosen: Array, count: int) -> Steps[_Best]:
+def _among_candidates(
+    shortlist: _Shortlist, ties: _Ties, chosen: Array, count: int
+) -> Steps[_Best]:
     seconds, best = np.empty((len(chosen), count), np.int32), np.empty((len(chosen), count))
     items = (1 + shortlist.size) * shortlist.measure.values[0].size
     for page in pages(len(chosen), max(items, int(STEP_ITEMS * shortlist.node_us / _STEP_US))):
         others = shortlist.candidates(block := chosen[page])
         scores = shortlist.measure.score(block, others)
         scores[others == block[:, None]] = -1
-        seconds[page], best[page] = _ranked(others, scores, count)
+        seconds[page], best[page] = _ranked(ties, block, others, scores, count)
         yield int(len(block) * shortlist.node_us)
     return seconds, best
 
 
-def _shortlist(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[_Shortlist | None]:
+def _shortlist(
+    measures: Sequence[Measure], ties: _Ties, nodes: int, search: Search
+) -> Steps[_Shortlist | None]:
     """Return None if all pairs are to be scored."""
     width = max(_SEARCH_WIDTH, 3 * search.per_node)
     match measures:
         case [Numbers() as numbers] if nodes > width:
-            return _adjacent(numbers, search.per_node)
+            return _adjacent(numbers, ties, search.per_node)
         case [Vectors() as vectors] if nodes > _PAIRS_PER_CANDIDATE * width:
-            return (yield from _indexed(vectors, nodes, search, width))
+            return (yield from _indexed(vectors, ties, nodes, search, width))
     return None
 
 
-def _adjacent(numbers: Numbers, count: int) -> _Shortlist:
-    order = numbers.values.argsort(kind="stable")
+def _adjacent(numbers: Numbers, ties: _Ties, count: int) -> _Shortlist:
+    """A node with more equals than candidates gets a window anywhere among them."""
+    ordered = numbers.values.take(order := ties.sorted_by(numbers.values))
     ranks = np.empty_like(order)
     ranks[order] = np.arange(len(order))
     window = np.arange(2 * count + 1)
 
     def candidates(nodes: Array) -> Array:
         starts = (ranks[nodes] - count).clip(0, len(order) - len(window))
+        values = numbers.values[nodes]
+        equals_begin = ordered.searchsorted(values)
+        slack = ordered.searchsorted(values, "right") - equals_begin - len(window)
+        starts = np.where(slack > 0, equals_begin + ties.offsets(nodes, slack + 1), starts)
         return order.take(starts[:, None] + window)
 
     return _Shortlist(numbers, candidates, 2 * count, len(window) / 8)
 
 
-def _indexed(vectors: Vectors, nodes: int, search: Search, width: int) -> Steps[_Shortlist | None]:
+def _indexed(
+    vectors: Vectors, ties: _Ties, nodes: int, search: Search, width: int
+) -> Steps[_Shortlist | None]:
     """Double ``width`` until the sample has the wanted recall. A tie counts as found."""
     index, count = search.new_index(vectors.dimensions), search.per_node
-    groups = yield from _equal_points(vectors, nodes)
+    groups = yield from _equal_points(vectors, ties, nodes)
     for begin in range(0, len(groups.starts), index.step_size):
         keys = np.arange(begin, min(begin + index.step_size, len(groups.starts)))
         index.add(keys, vectors.points(groups.members[groups.starts[keys]]))
         yield _STEP_US
     sample = shuffled(nodes, search.seed)[:_SAMPLE_NODES]
-    _, exact = yield from _among_all([vectors], nodes, sample, count)
+    _, exact = yield from _among_all([vectors], ties, nodes, sample, count)
     least = exact[:, -1:] * (1 - 1e-12)
 
     def candidates(width: int, block: Array) -> Array:
         found = index.nearest_to_each(vectors.points(block), width)
-        return groups.first_members(block, found[:, : count + 1], count + 1)
+        return groups.some_members(ties, block, found[:, : count + 1], count + 1)
 
     while nodes > _PAIRS_PER_CANDIDATE * width:
         shortlist = _Shortlist(vectors, partial(candidates, width), count, index.cost(width))
-        _, scores = yield from _among_candidates(shortlist, sample, count)
+        _, scores = yield from _among_candidates(shortlist, ties, sample, count)
         if (scores >= least).mean() >= search.recall:
             return shortlist
         width *= 2
@@ -205,24 +243,25 @@ class _Groups(NamedTuple):
 
     of_node: Array
     members: Array
-    """By group, and then by number."""
+    """By group, and shuffled within each."""
     starts: Array
     sizes: Array
 
-    def first_members(self, nodes: Array, found: Array, count: int) -> Array:
+    def some_members(self, ties: _Ties, nodes: Array, found: Array, count: int) -> Array:
         """Return ``count`` members of each node's own group and then of its ``found`` groups."""
         own = self.of_node[nodes, None]
         groups = np.hstack([own, found])
         sizes = self.sizes[groups]
         sizes[:, 1:][(found == own) | (found < 0)] = 0
         taken = (count - sizes.cumsum(axis=1) + sizes).clip(0, sizes)
-        _, places = spread(self.starts[groups].ravel(), taken.ravel())
+        owners, places = spread(ties.offsets(nodes[:, None], sizes).ravel(), taken.ravel())
+        places = self.starts[groups].ravel()[owners] + places % sizes.ravel()[owners]
         members = nodes[:, None].repeat(count, axis=1)
         members[np.arange(count) < taken.sum(axis=1, keepdims=True)] = self.members[places]
         return members
 
 
-def _equal_points(vectors: Vectors, nodes: int) -> Steps[_Groups]:
+def _equal_points(vectors: Vectors, ties: _Ties, nodes: int) -> Steps[_Groups]:
     """Group by a hash. Its order is random, which suits the construction of the index."""
     factors = np.random.default_rng(0).integers(1 << 63, size=vectors.dimensions) | 1
     hashes = np.empty(nodes, np.int64)
@@ -230,4 +269,4 @@ def _equal_points(vectors: Vectors, nodes: int) -> Steps[_Groups]:
         hashes[page] = vectors.points(page).view(np.int32) @ factors
         yield array_work(STEP_ITEMS)
     _, of_node, sizes = np.unique(hashes, return_inverse=True, return_counts=True)
-    return _Groups(of_node, of_node.argsort(kind="stable"), sizes.cumsum() - sizes, sizes)
+    return _Groups(of_node, ties.sorted_by(of_node), sizes.cumsum() - sizes, sizes)

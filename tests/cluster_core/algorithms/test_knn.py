@@ -83,6 +83,28 @@ def test_all_pairs_are_scored_if_the_index_cannot_tell_them_apart(
     assert search(values, "EUCLIDEAN") == (1, False)
 
 
+@pytest.mark.parametrize("way", ["all pairs", "sorted numbers", "index"])
+def test_ties_make_no_hubs_and_follow_the_seed(random: np.random.Generator, way: str) -> None:
+    kinds = np.arange(NODES) % 3
+    numbers = Numbers(kinds, kinds < 0)
+    measures = {
+        "all pairs": [numbers, numbers],
+        "sorted numbers": [numbers],
+        "index": [Vectors(np.eye(3)[kinds], "COSINE")],
+    }[way]
+    seed = int(random.integers(1 << 62))
+    found, again, other = (
+        finished(knn.knn(measures, NODES, SEARCH._replace(seed=it))) for it in (seed, seed, ~seed)
+    )
+    assert (found.considered == NODES * (NODES - 1)) == (way == "all pairs")
+    assert (found.similarities == 1).all()
+    assert len({*zip(found.firsts, found.seconds, strict=True)}) == NODES * TOP
+    links = np.bincount(found.seconds)
+    assert np.count_nonzero(links) > 0.9 * NODES
+    assert links.max() < 6 * TOP
+    assert found.seconds.tolist() == again.seconds.tolist() != other.seconds.tolist()
+
+
 def test_a_search_for_one_vector_has_the_form_of_a_search_for_several() -> None:
     index, points = SEARCH.new_index(2), np.array([[0, 0], [1, 0], [3, 0]], np.float32)
     index.add(np.arange(3), points)

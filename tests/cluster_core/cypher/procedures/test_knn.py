@@ -130,8 +130,9 @@ async def test_equal_vectors_pass_a_cutoff_of_1(node: KotobaCluster, metric: str
     random = Random(reported_seed())
     await project(node, 3 * [{"v": [random.random() for _ in range(37)]} for _ in range(20)])
     config = {"nodeProperties": {"v": metric}, "similarityCutoff": 1, "topK": 1}
-    expected = [[at, at % 20 if at >= 20 else at + 20, 1] for at in range(60)]
-    assert await rows_of(node, STREAM, config=config) == expected
+    pairs = await rows_of(node, STREAM, config=config)
+    assert all(first != second for first, second, _ in pairs)
+    assert [(a, b % 20, score) for a, b, score in pairs] == [(at, at % 20, 1) for at in range(60)]
 
 
 async def test_the_defaults_are_those_of_gds(node: KotobaCluster) -> None:
