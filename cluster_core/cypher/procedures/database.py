@@ -6,15 +6,12 @@ from typing import Final
 from cluster_core.common.release import VERSION
 from cluster_core.common.reports.deployment import COMPATIBLE_EDITION, COMPATIBLE_VERSION
 from cluster_core.cypher.errors import ProcedureCallFailed
-from cluster_core.cypher.procedures.census import Census, census_of
+from cluster_core.cypher.procedures.census import census_of
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
 from cluster_core.cypher.store import Of, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE", "property_keys"]
-
-_KEYS_SAMPLED: Final = 200
-_LABELS_SAMPLED: Final = 200
 
 
 async def _names(of: Of, call: Invocation) -> Records:
@@ -23,19 +20,19 @@ async def _names(of: Of, call: Invocation) -> Records:
     return [[name] for name in sorted({*in_use, *await call.store.indexed_names(of)})]
 
 
-async def property_keys(census: Census) -> set[str]:
-    """Return the keys in a sample of each label and type."""
-    keys: set[str] = set()
-    kinds: tuple[Of, ...] = ("nodes", "edges")
-    for of in kinds:
-        for names in (None, sorted(await census.counts(of))[:_LABELS_SAMPLED]):
-            keys.update((await census.tally(of, names, _KEYS_SAMPLED)).first_types)
-    return keys
+async def property_keys(call: Invocation) -> set[str]:
+    """Return the keys of all elements. There is no catalog of them."""
+    return {
+        key
+        for pattern in ("(e)", "()-[e]->()")
+        for (key,) in await call.rows_of(
+            f"MATCH {pattern} UNWIND keys(e) AS key RETURN DISTINCT key"
+        )
+    }
 
 
 async def _property_keys(call: Invocation) -> Records:
-    async with census_of(call) as census:
-        return [[key] for key in sorted(await property_keys(census))]
+    return [[key] for key in sorted(await property_keys(call))]
 
 
 async def _components(store: Store) -> Records:
@@ -88,7 +85,7 @@ TABLE: Final = (
         {},
         {"propertyKey": _TEXT},
         _property_keys,
-        "Lists the property keys, from a sample of each label and type.",
+        "Lists the property keys that are in use. It reads all elements.",
     ),
     *(
         Procedure(

@@ -60,7 +60,7 @@ async def _visualization(call: Invocation) -> Records:
 
     return await virtual_graph(
         call,
-        await Survey(call, {}).take(only_connections=True),
+        await Survey(call, {}).find_connections(),
         of_label,
         lambda _source, type_, _target: {"name": type_},
     )

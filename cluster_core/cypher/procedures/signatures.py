@@ -126,6 +126,10 @@ class Invocation(Protocol):
         """Run a prepared statement on this store, or on that of a batch."""
         ...
 
+    async def rows_of(self, text: str) -> list[list[Datum]]:
+        """Run a read that returns no elements. Its plan may use the caches of all servers."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class Procedure:

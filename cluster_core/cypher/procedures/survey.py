@@ -1,6 +1,6 @@
 """Schema inference: the properties and degrees in a sample of each label and type.
 
-The column cache knows all connections. Without it they come from the sample too.
+The column cache knows all connections. Without it, :meth:`Survey.take` samples them too.
 """
 
 import math
@@ -19,7 +19,13 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import integer_option, option, strings
-from cluster_core.cypher.procedures.census import PAGE, Census, cached_sample, census_of, sampled
+from cluster_core.cypher.procedures.census import (
+    PAGE,
+    Census,
+    cached_sample,
+    census_of,
+    sampled,
+)
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Search
 from cluster_core.cypher.values import Datum, Kind, Node
@@ -32,6 +38,7 @@ _OLDER_OPTIONS: Final = {
     "excludeLabels": "excludes",
 }
 """APOC still reads these names, and prefers them."""
+_CONNECTIONS: Final = "MATCH (a)-[r]->(b) RETURN DISTINCT [type(r)], labels(a), labels(b)"
 _LINKS_PER_NODE: Final = 100
 """The adjacency lists of a page of nodes are read up to this average length."""
 
@@ -81,7 +88,18 @@ class Survey:
         self.types = self._chosen(await census.counts("edges"), "Rels")
         return self
 
-    async def take(self, *, only_connections: bool = False) -> Survey:
+    async def find_connections(self) -> Survey:
+        """Find all connections, and sample nothing."""
+        async with census_of(self._call) as census:
+            await self.choose(census)
+            known = await census.connections()
+        for (type_,), sources, targets in (
+            await self._call.rows_of(_CONNECTIONS) if known is None else known
+        ):
+            await self._connect(sources, type_, targets)
+        return self
+
+    async def take(self) -> Survey:
         async with census_of(self._call) as census:
             await self.choose(census)
             incident: dict[str, dict[str, None]] = {}
@@ -89,8 +107,6 @@ class Survey:
                 await self._connect(sources, type_, targets)
                 for label in (*sources, *targets):
                     incident.setdefault(label, {})[type_] = None
-            if known is not None and only_connections:
-                return self
             for label in self.labels:
                 await self._sample_label(census, label, incident.get(label, ()))
             for type_, profile in self.types.items():

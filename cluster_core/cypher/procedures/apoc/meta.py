@@ -194,7 +194,7 @@ async def _stats(call: Invocation) -> Records:
             await call.spend(10)
         for label in labels if known is None else ():
             await _count_patterns(call, label, patterns)
-        keys = await property_keys(census) if call.yielded & {"propertyKeyCount", "stats"} else ()
+        keys = await property_keys(call) if call.yielded & {"propertyKeyCount", "stats"} else ()
         counts = len(labels), len(types), len(keys), await census.node_count()
     stats: dict[str, Datum] = dict(zip(_COUNTS, (*counts, sum(types.values())), strict=True))
     stats |= {"labels": labels, "relTypes": dict(sorted(patterns.items()))}

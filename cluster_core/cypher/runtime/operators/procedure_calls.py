@@ -17,6 +17,7 @@ from cluster_core.cypher.errors import CypherError, ReadOnlyProcedure, argument_
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
+from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import (
     BATCH,
     BULKY,
@@ -156,6 +157,10 @@ class ProcedureInvocation:
         if (usage := store.usage) is not None:
             usage.note_inner(program.fingerprint)
         return await program.run(store, parameters, functions, governor, stream=stream)
+
+    async def rows_of(self, text: str) -> list[list[Datum]]:
+        store = self.store.uncached if isinstance(self.store, CachedStore) else self.store
+        return (await self.run(await self.prepare(text), store, {}, stream=False)).rows
 
 
 @dataclass

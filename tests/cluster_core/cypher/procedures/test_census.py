@@ -88,6 +88,32 @@ async def test_the_store_continues_where_the_cache_has_no_room(node, monkeypatch
     assert await answers(node) == expected
 
 
+@pytest.mark.parametrize("has_cache", [True, False])
+async def test_rare_keys_and_connections_are_listed_unless_hidden(node, monkeypatch, has_cache):
+    async def rare_keys(policy=None):
+        result = await node.execute_cypher("CALL db.propertyKeys()", client=client_of(policy))
+        return {key for (key,) in result.rows if key.startswith("rare")}
+
+    if not has_cache:
+        monkeypatch.setattr(SnapshotStore, "wants_columns", lambda *_: False)
+    await rows_of(
+        node,
+        "UNWIND range(1, 2000) AS i CREATE (a:X)-[r:M]->(b:X) WITH * WHERE i % 250 = 0 "
+        "SET a['rare' + i] = 1, r['rarer' + i] = 1 CREATE (a)-[:M]->(:$('Y' + i))",
+    )
+    of_nodes = {f"rare{i}" for i in range(250, 2001, 250)}
+    assert await rare_keys() == of_nodes | {key.replace("e", "er") for key in of_nodes}
+    policy = denying(("read", "nodes", "X", "rare250"), ("traverse", "edges", "M"))
+    assert await rare_keys(policy) == of_nodes - {"rare250"}
+    stats = "CALL apoc.meta.stats() YIELD propertyKeyCount RETURN propertyKeyCount"
+    assert await rows_of(node, stats) == [[len(await rows_of(node, "CALL db.propertyKeys()"))]]
+
+    await rows_of(node, "UNWIND range(1, 1200) AS i CREATE (:P), (:Q)")
+    await rows_of(node, "MATCH (p:P), (q:Q) WITH p, q LIMIT 1 CREATE (p)-[:M]->(q)")
+    ((_, connections),) = await rows_of(node, f"CALL db.schema.visualization() {GRAPH_ROWS}")
+    assert ["P", {"name": "M"}, "Q"] in connections
+
+
 async def test_a_transaction_sees_its_own_labels(node):
     transaction = node.begin_cypher()
     await transaction.run("CREATE (:Own)")
