@@ -27,7 +27,6 @@ from cluster_core.cypher.parser.expressions import (
     Expression,
     HasLabels,
     Labels,
-    ListOf,
     MapOf,
     NodePattern,
     Parameter,
@@ -48,11 +47,6 @@ MISTAKES_MAX: Final = 16
 
 _ELEMENT: Final = Kind.NODE | Kind.RELATIONSHIP
 _LABELS_OF: Final[dict[Kind | None, NameKind]] = {Kind.NODE: "label", Kind.RELATIONSHIP: "type"}
-_NAMING_OPTIONS: Final[dict[str, NameKind]] = {
-    "nodeLabels": "label",
-    "relationshipTypes": "type",
-    "relationshipWeightProperty": "key",
-}
 
 
 def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
@@ -144,10 +138,10 @@ class _Names:
                 self._created.add(("key", str(key.value) if isinstance(key, Constant) else None))
             case clauses.SetProperties():
                 self._created.update(("key", it) for it in _keys_in(part.value))
-            case clauses.CallProcedure(name, [MapOf() as config]) if name.startswith("algo."):
-                self._read += _names_in_options(config)
-            case clauses.CallProcedure("gds.graph.project", [_, labels, types, *_]):
-                self._read += [*_selected("label", labels), *_selected("type", types)]
+            case clauses.CallProcedure(name, [MapOf(keys, values)]) if name.startswith("algo."):
+                match dict(zip(keys, values, strict=True)).get("relationshipWeightProperty"):
+                    case Constant(str(key)) as given:
+                        self._read.append((given.start, "key", key))
 
     def _note(self, names: Iterable[tuple[NameKind, str | None]], start: int) -> None:
         self._read += [(start, of, name) for of, name in names if name is not None]
@@ -164,30 +158,6 @@ def _names_in(element: ElementPattern) -> Iterator[tuple[NameKind, str | None]]:
         yield from ((of, name) for name in _labels_in(element.labels))
     if element.properties is not None:
         yield from (("key", name) for name in _keys_in(element.properties))
-
-
-def _names_in_options(config: MapOf) -> Iterator[tuple[int, NameKind, str]]:
-    """Yield the literal names by which an algorithm selects its graph, with their offsets."""
-    for option, value in zip(config.keys, config.values, strict=True):
-        if (of := _NAMING_OPTIONS.get(option)) is not None:
-            yield from _selected(of, value)
-
-
-def _selected(of: NameKind, given: Expression) -> Iterator[tuple[int, NameKind, str]]:
-    """Yield the literal names in a string, a list or the map of a projection."""
-    if isinstance(given, Constant) and type(given.value) is str and given.value != "*":
-        yield given.start, of, given.value
-    elif isinstance(given, ListOf):
-        for item in given.items:
-            yield from _selected(of, item)
-    elif isinstance(given, MapOf):
-        for name, details in zip(given.keys, given.values, strict=True):
-            if not isinstance(details, MapOf):
-                yield from _selected(of, details)
-            elif of in (keys := [key.lower() for key in details.keys]):
-                yield from _selected(of, details.values[keys.index(of)])
-            elif name != "*":
-                yield given.start, of, name
 
 
 def _labels_in(labels: Labels | str) -> Iterator[str | None]:

@@ -9,7 +9,7 @@ import numpy as np
 from cluster_core.algorithms.dijkstra import PathTree
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.algo.jobs import Algorithm, page_rows, run_job
-from cluster_core.cypher.procedures.algo.loading import load_subgraph
+from cluster_core.cypher.procedures.algo.loading import load_subgraph, require_names
 from cluster_core.cypher.procedures.algo.options import COMMON, Options
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.algo.table import BY_NODE, DIJKSTRA, NODE_SIMILARITY
@@ -32,6 +32,8 @@ async def _run(algorithm: Algorithm, call: Invocation, config: Datum) -> tuple[S
     options = Options(config, *COMMON, *algorithm.options)
     job = algorithm.plan(options)
     selection = options.selection()._replace(with_relationships=algorithm is DIJKSTRA)
+    await require_names(call, "nodes", selection.labels or ())
+    await require_names(call, "edges", selection.types or ())
     subgraph = await load_subgraph(call, selection)
     return subgraph, await run_job(call, job, subgraph)
 

@@ -12,7 +12,7 @@ from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.procedures.algo.loading import load_subgraph
+from cluster_core.cypher.procedures.algo.loading import load_subgraph, require_names
 from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options, Selection
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.gds.graph import ALL, Graph, Label, Relationships, name_of
@@ -128,6 +128,8 @@ async def project(
     call: Invocation, nodes: Projection, types: Projection, *, is_strict: bool
 ) -> Graph[Array]:
     """With ``is_strict``, a relationship with an end outside of the projection is an error."""
+    await require_names(call, "nodes", sorted({it["label"] for it in nodes.values()} - {"*"}))
+    await require_names(call, "edges", sorted({it["type"] for it in types.values()} - {"*"}))
     labels = selected_names([details["label"] for details in nodes.values()])
     everything = await load_subgraph(call, Selection(labels, (), None, None))
     words = everything.node_words.copy()

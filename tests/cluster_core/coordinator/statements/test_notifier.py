@@ -50,10 +50,10 @@ async def told(cluster, statement, **options):
     return marked(statement, await cluster.execute_cypher(statement, client=client(), **options))
 
 
-async def test_unknown_names_in_the_options_of_an_algorithm_are_reported(cluster):
-    statement = """CALL algo.wcc({nodeLabels: ['Ship', 'Prot', '*'], relationshipTypes: 'CALS',
+async def test_an_unknown_weight_of_an_algorithm_is_reported(cluster):
+    statement = """CALL algo.wcc({nodeLabels: ['Ship', 'Port'], relationshipTypes: 'CALLS',
         relationshipWeightProperty: 'days', defaultWeight: 1}) YIELD node RETURN count(node)"""
-    assert await told(cluster, statement) == [("Labe", "Prot"), ("Rela", "CALS"), ("Prop", "days")]
+    assert await told(cluster, statement) == [("Prop", "days")]
 
 
 async def test_unknown_names_are_reported_once_at_their_positions(cluster):

@@ -51,6 +51,7 @@ async def node(request):
         CREATE (a)-[:$(row[2]) {w: row[3]}]->(b)"""
     config = ClusterConfig(partition_count=4, storage=STORAGES[request.param])
     async with single_node(config) as node:
+        await rows_of(node, "CREATE INDEX FOR (n:Unused) ON n.i")
         await rows_of(node, create, rows=[[it, labels[it % 5]] for it in range(20)] + [[99, "A"]])
         early = [it for it in EDGES if max(it[:2]) < 20]
         await rows_of(node, connect, rows=[*([*it[:3], -it[3]] for it in early), [1, 99, "R", 1]])
@@ -264,6 +265,8 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
     total = "CALL algo.pageRank($config) YIELD score WITH sum(score * score) AS total"
     async with single_node(config) as node:
         await rows_of(node, "CREATE (:A {i: 1})<-[:S {w: 1}]-(:A)-[:R {w: 1}]->(:A {i: 2})")
+        for label in ("B", "Unused"):
+            await rows_of(node, f"CREATE INDEX FOR (n:{label}) ON n.i")
         for change in (
             "CREATE (:A)",
             "MATCH ()-[r:R]->() SET r.w = 5",
@@ -291,6 +294,12 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
         ("algo.pageRank({maxIterations: '9'})", "`maxIterations` takes"),
         ("algo.pageRank({orientation: 'BOTH'})", "NATURAL, REVERSE, UNDIRECTED"),
         ("algo.pageRank({sourceNodes: [1.5]})", "or its id"),
+        ("algo.wcc({nodeLabels: ['A', 'a']})", "no node has the label `a`"),
+        ("algo.wcc({relationshipTypes: 'A'})", "no relationship has the type `A`"),
+        ("gds.graph.project('g', ['A', 'R'], '*')", "no node has the label `R`"),
+        ("gds.graph.project('g', {A: {label: 'Z'}}, '*')", "no node has the label `Z`"),
+        ("gds.graph.project('g', '*', ['*', 'Q'])", "no relationship has the type `Q`"),
+        ("gds.graph.project('g', 'A', {R: {type: 'r'}})", "no relationship has the type `r`"),
         ("algo.wcc({nodeLabels: [1]})", "list of strings"),
         ("algo.wcc({threshold: 1})", "needs `relationshipWeightProperty`"),
         ("algo.wcc({relationshipWeightProperty: 'x'})", "no weight `x`: set `defaultWeight`"),

@@ -31,6 +31,7 @@ async def node(monkeypatch):
     monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     monkeypatch.setattr(from_cache, "VECTOR_ROWS", 2)
     async with single_node(ClusterConfig(partition_count=2)) as node:
+        await rows_of(node, "CREATE INDEX FOR ()-[r:S]->() ON r.i")  # the type may become empty
         await rows_of(node, GRAPH)
         yield node
 

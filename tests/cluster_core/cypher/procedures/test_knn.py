@@ -202,6 +202,7 @@ async def test_labels_select_the_nodes_and_fewer_than_two_have_no_pairs(
 ) -> None:
     await rows_of(node, "CREATE (:A {i: 0, v: [1.0]}), (:A {i: 1, v: [4.0]}), (:B {v: [1.0, 2.0]})")
     await rows_of(node, "CREATE (:C)")
+    await rows_of(node, "CREATE INDEX FOR (n:D) ON n.v")
     labels = {label: {"properties": "v"} for label in "ABD"} | {"C": {}}
     await rows_of(node, "CALL gds.graph.project('g', $labels, '*')", labels=labels)
     pairs = await rows_of(node, STORED, config=BY_DISTANCE | {"nodeLabels": ["A"]})
