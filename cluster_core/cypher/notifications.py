@@ -45,6 +45,7 @@ MistakeKind = Literal[
     "optional procedure",
     "optional subquery",
     "pattern after a call",
+    "update after all calls",
     "unordered writes",
 ]
 
@@ -233,6 +234,21 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         "variable that you still need: `WITH collect({{node: node, row: row}}) AS done UNWIND done "
         "AS entry WITH entry.node AS node, entry.row AS row`. That has the same result on any "
         "database.",
+    ),
+    "update after all calls": _Advice(
+        _kind(
+            "OrderDependentResult",
+            "An update may start from what a procedure writes for later rows.",
+            "03000",
+            "info: order-dependent result",
+        ),
+        "INFORMATION",
+        "GENERIC",
+        "{}, an UNWIND and a pattern, so it runs after the calls for all rows. If several rows "
+        "yield the same element, all their updates add up, whereas in Neo4j a later call may "
+        "overwrite the earlier ones. To finish each row before the next call, put the call and the "
+        "update into one `CALL (row) {{ … }}`. To finish all calls first, collect the rows after "
+        "them.",
     ),
     "unordered writes": _Advice(
         _kind(

@@ -65,6 +65,7 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
 from cluster_core.cypher.logical.operators import Frozen, Unchanged
+from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Constant, Expression, Slot
 from cluster_core.cypher.values import Kind
@@ -243,6 +244,8 @@ class _Rewriter:
             )
             for index, clause in enumerate(window[size:], size)
         ]
+        for end in range(size + 1, len(window) + 1):
+            self._advise_on_atomic_update(window[:end], size)
         for slot, value in reads.values + final.values:
             if is_copy(value):
                 self.dependencies.add_copy(slot)
@@ -351,6 +354,7 @@ class _Rewriter:
         )
         targets = [target for found in before for target in found or ()]
         if own is None or Slot(slot) in own + targets:
+            self._advise(clauses, size, slot)
             return read
         early = reads.from_copy(read, slot)
         if not (own or targets or None in before or _calls_in(clauses[-1])):
@@ -363,6 +367,27 @@ class _Rewriter:
             cases += [(tree.Binary("=", target, Slot(slot)), read) for target in targets]
             cases += [(same_value(early, last), read), (same_value(read, last), early)]
         return tree.Case(None, [test for test, _ in cases], [value for _, value in cases], read)
+
+    def _advise_on_atomic_update(self, clauses: list[Clause], size: int) -> None:
+        """``apoc.atomic`` reads the property itself, where no early read can replace it."""
+        for call in _calls_in(clauses[-1]):
+            match call.procedure.name.split("."), call.arguments:
+                case ["apoc", "atomic", _], [Slot(slot) as subject, Constant(str(key)), *_]:
+                    read = tree.Property(subject, key)
+                    if (
+                        _has_pattern_after_unwind(clauses)
+                        and _is_bound_in_loop(clauses, size, read)
+                        and _effects(clauses[:size]).is_seen_by(self.dependencies.of_values([read]))
+                    ):
+                        self._advise(clauses, size, slot)
+
+    def _advise(self, clauses: list[Clause], size: int, slot: int) -> None:
+        """Note that the last clause reads from ``slot`` what all calls of the loop have left."""
+        call = next(chain.from_iterable(map(_calls_in, clauses[:size])))
+        named = (
+            f"An update that reads `{self.info.names[slot]}` follows `CALL {call.procedure.name}`"
+        )
+        self.info.mistakes.append(Mistake(call.start, "update after all calls", named))
 
     def _subquery(self, loop: list[Clause]) -> CallSubquery:
         """A call streams its rows, unless it could write beneath an open scan."""

@@ -19,6 +19,11 @@ COMPUTED = MERGE.replace("'Page'", "row.label")
 FIND = "MATCH (other:Page {id: row.next})"
 LINK = "MERGE (node)-[:LINKS]->(other)"
 AFTER_MERGE = "`MATCH (other:Page)` follows `CALL apoc.merge.node`"
+UPSERT = (
+    "UNWIND $rows AS row §CALL apoc.merge.node([row.label], {id: row.id}, row, row) YIELD node "
+    "UNWIND [row.next] AS key MATCH (c:Chunk {id: key})"
+)
+AFTER_UPSERT = "An update that reads `node` follows `CALL apoc.merge.node`"
 HOP = "MATCH (a:Step)-[:NEXT]->(b)"
 STEPS = "MATCH (s:Step) WITH collect(s) AS all"
 MARK = "SET a.last = false SET b.last = true"
@@ -35,6 +40,15 @@ DEPENDENT = {
     f"{HOP} CALL apoc.create.relationship(a, 'R', {{}}, b) YIELD rel §MATCH (b)-[:R]-() FINISH": (
         "`MATCH (b)-[:R]-()` follows `CALL apoc.create.relationship`"
     ),
+    f"{UPSERT} SET node.score = node.score + 10": AFTER_UPSERT,
+    f"{UPSERT} SET node.name = node.name + c.id, node.score = node.score + 1": AFTER_UPSERT,
+    f"{UPSERT} SET node += {{score: node.score + 10}}": AFTER_UPSERT,
+    f"{UPSERT} WITH node, c WHERE c.id > 0 SET node.score = node.score + 10": AFTER_UPSERT,
+    f"{UPSERT} FOREACH (i IN [1] | SET node.score = node.score + i)": AFTER_UPSERT,
+    f"{UPSERT} MERGE (node)-[:IN]->(c) ON CREATE SET node.score = node.score + 1": AFTER_UPSERT,
+    f"{UPSERT} CALL (node) {{ SET node.score = node.score + 10 }}": AFTER_UPSERT,
+    f"{UPSERT} CALL apoc.atomic.add(node, 'score', 10) YIELD newValue FINISH": AFTER_UPSERT,
+    f"{UPSERT.replace('MATCH', 'MERGE')} SET node.score = node.score + 10": AFTER_UPSERT,
     f"{HOP} {MARKED}": BOTH,
     f"{HOP} WHERE a.id > 3 {MARKED}": BOTH,
     f"CALL () {{ {HOP} {MARKED} }}": BOTH,
@@ -55,6 +69,8 @@ INDEPENDENT = [
     f"{MERGE} MATCH (other:Tag {{id: row.next}}) {LINK}",
     f"{MERGE} UNWIND [row.next] AS key MATCH (other:Page {{id: key}}) {LINK}",
     f"{MERGE} SET node.seen = true",
+    f"{UPSERT.replace('§', '')} MERGE (node)-[:IN]->(c) SET c.owner = node.name",
+    f"{MERGE} UNWIND [row.next] AS key MATCH (c:Chunk {{id: key}}) SET node.v = node.v + 1",
     f"MERGE (other:Document) WITH other {COMPUTED} {LINK}",
     """UNWIND $rows AS row MERGE (e:Node {id: row.id}) WITH e, row
         CALL apoc.create.addLabels(e, [row.label]) YIELD node
@@ -119,3 +135,14 @@ async def test_the_advised_rewrite_finds_the_nodes_of_later_rows(server):
     rewritten = f"{MERGE} {advised} {FIND} {LINK}"
     assert await advice_on(server, rewritten) == []
     assert await value_of(server, "MATCH ()-[r:LINKS]->() RETURN count(r)") == len(ROWS)
+
+
+async def test_the_advised_subquery_lets_a_later_call_overwrite_an_update(server):
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    await rows_of(server, "CREATE (:Chunk {id: 2})")
+    rows = [{"id": 1, "next": 2, "label": "Page", "score": score} for score in (1, 6)]
+    start, body = f"{UPSERT} SET node.score = node.score + 10".split("§")
+    rewritten = f"{start} CALL (row) {{ {body} }}"
+    assert await advice_on(server, f"EXPLAIN {rewritten}") == []
+    await rows_of(server, rewritten, rows=rows)
+    assert await value_of(server, "MATCH (n:Page) RETURN n.score") == 16
