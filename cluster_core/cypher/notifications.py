@@ -14,15 +14,20 @@ from msgspec.structs import replace
 from cluster_core.common.reports.deployment import Notice
 
 __all__ = [
+    "EXAMPLES_MAX",
     "NOTHING_TO_REVIEW",
     "NO_EXPIRY_POLICY",
     "UNSTABLE_PAGE",
+    "ComparedProperty",
+    "Mismatch",
     "Mistake",
     "Name",
     "NameKind",
     "Notification",
+    "Operand",
     "Position",
     "Review",
+    "StoredKey",
     "gql_status_of",
     "never_expiring",
     "notification_of",
@@ -47,9 +52,14 @@ MistakeKind = Literal[
     "pattern after a call",
     "update after all calls",
     "unordered writes",
+    "stored text",
+    "stored numbers",
 ]
 
 _SUBJECT_CHARACTERS_MAX: Final = 1_000
+EXAMPLES_MAX: Final = 4
+"""So many items of a list stand for the types of all."""
+_IS_TEXT: Final[dict[type, bool]] = {str: True, int: False, float: False}
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -79,6 +89,60 @@ class Mistake(NamedTuple):
     """Parameters or lifted literals. If they have one value, there is no mistake."""
 
 
+class StoredKey(NamedTuple):
+    """A property of the nodes with some labels, or of the relationships of a type."""
+
+    is_of_nodes: bool
+    labels: tuple[str, ...]
+    key: str
+
+
+class Operand(NamedTuple):
+    """A value whose type is that of a part of a parameter, or of an example."""
+
+    parameter: str | None = None
+    example: object = None
+    path: tuple[str | None, ...] = ()
+    """The keys that lead to the part. None stands for the items of a list."""
+
+    def then(self, step: str | None) -> Operand:
+        """An empty string stays itself, since it also stands for a row of a CSV file."""
+        return self if self.example == "" else self._replace(path=(*self.path, step))
+
+    def examples(self, given: Mapping[str, object]) -> list[object]:
+        values = [self.example if self.parameter is None else given.get(self.parameter)]
+        for step in self.path:
+            if step is None:
+                values = values[0][:EXAMPLES_MAX] if values and type(values[0]) is list else []
+            else:
+                values = [it.get(step) for it in values if type(it) is dict]
+        return values
+
+
+class ComparedProperty(NamedTuple):
+    start: int
+    where: StoredKey
+    operand: Operand
+
+
+class Mismatch(NamedTuple):
+    """Stored values that a comparison with a number, or else with text, would silently miss."""
+
+    where: StoredKey
+    is_text: bool
+
+    @property
+    def types(self) -> tuple[type, ...]:
+        return (str,) if self.is_text else (int, float)
+
+    def notification(self, text: str, start: int) -> Notification:
+        is_of_nodes, labels, key = self.where
+        owners = "nodes" if is_of_nodes else "relationships"
+        subject = f"`{key}` of some {f'`{":".join(labels)}` ' if labels else ''}{owners}"
+        kind: MistakeKind = "stored text" if self.is_text else "stored numbers"
+        return notification_of(Mistake(start, kind, subject), text)
+
+
 class Review(NamedTuple):
     """The findings in a statement's text."""
 
@@ -94,6 +158,18 @@ class Review(NamedTuple):
     """Those with an ``unless_equal``."""
     literals: Mapping[str, object] = {}
     """The values of the text's lifted literals."""
+    compared: tuple[ComparedProperty, ...] = ()
+
+    def mismatches(self, given: Mapping[str, object]) -> dict[Mismatch, int]:
+        """Return those that matter, with their offsets. A key may be compared with both types."""
+        found: dict[Mismatch, int] = {}
+        for start, where, operand in self.compared:
+            for example in operand.examples(given):
+                if (is_text := _IS_TEXT.get(type(example))) is not None:
+                    found.setdefault(Mismatch(where, not is_text), start)
+        if len(found) < 2:
+            return found
+        return {it: at for it, at in found.items() if (it.where, not it.is_text) not in found}
 
     def of_parameters(self, text: str, given: Mapping[str, object]) -> tuple[Notification, ...]:
         """Return the notifications that depend on the ``given`` parameters."""
@@ -119,7 +195,12 @@ class Review(NamedTuple):
         names = {name: offset_of(at) for name, at in self.names.items()}
         types = {name: offset_of(at) for name, at in self.type_parameters.items()}
         conditional = tuple(it._replace(start=offset_of(it.start)) for it in self.conditional)
-        return Review(notifications, names, type_parameters=types, conditional=conditional)
+        compared = tuple(
+            ComparedProperty(offset_of(at), where, it) for at, where, it in self.compared
+        )
+        return Review(
+            notifications, names, type_parameters=types, conditional=conditional, compared=compared
+        )
 
 
 NOTHING_TO_REVIEW: Final = Review((), {})
@@ -144,7 +225,28 @@ def _kind(code: str, title: str, gql_status: str, condition: str) -> _Kind:
     return _Kind(f"Neo.ClientNotification.Statement.{code}", title, gql_status, condition)
 
 
+_TYPE_MISMATCH: Final = _kind(
+    "PropertyTypeMismatchWarning",
+    "A property is compared with a value of another type.",
+    "01000",
+    "warn: property type mismatch",
+)
 _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
+    "stored text": _Advice(
+        _TYPE_MISMATCH,
+        "WARNING",
+        "GENERIC",
+        "The property {} is text, but it is compared with a number. Text is never equal to a "
+        "number, nor less or greater. Convert the property with toInteger() or toFloat(), or "
+        "compare it with text.",
+    ),
+    "stored numbers": _Advice(
+        _TYPE_MISMATCH,
+        "WARNING",
+        "GENERIC",
+        "The property {} is a number, but it is compared with text. A number is never equal to "
+        "text, nor less or greater. Compare it with a number, or convert it with toString().",
+    ),
     "cartesian product": _Advice(
         _kind(
             "CartesianProduct",

@@ -93,9 +93,9 @@ def _is_comparable(status) -> bool:
     """Neo4j never forgets a label, type or key, so its warnings about them depend on earlier cases.
 
     They are compared only for names that contain "absent", which no case may create. Neo4j has
-    no advice about order, and ``test_order_advice.py`` tests Kotoba's.
+    no advice about order or stored types: see ``test_order_advice.py`` and ``test_notifier.py``.
     """
     code = status.get("neo4j_code", "")
-    if code.endswith(".OrderDependentResult"):
+    if code.endswith((".OrderDependentResult", ".PropertyTypeMismatchWarning")):
         return False
     return "absent" in status["description"].lower() if ".Unknown" in code else bool(code)

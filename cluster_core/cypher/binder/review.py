@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
+from cluster_core.cypher.binder.compared_properties import compared_properties
 from cluster_core.cypher.binder.expressions import conjuncts
 from cluster_core.cypher.binder.mistakes import type_parameters, unsatisfiable_types
 from cluster_core.cypher.binder.scopes import StatementInfo
@@ -65,6 +66,7 @@ def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
         dict(islice(names.expected(), NAMES_MAX)),
         type_parameters=dict(islice(type_parameters(parts).items(), MISTAKES_MAX)),
         conditional=tuple(mistake for mistake in mistakes if mistake.unless_equal),
+        compared=tuple(sorted(compared_properties(parts), key=lambda it: it.start)[:MISTAKES_MAX]),
     )
 
 

@@ -7,20 +7,27 @@ leaves one subset test for an ordinary statement. Absence is never remembered: a
 No warning is given without proof: for a statement or transaction that has changed the graph, for a
 property key in a graph too large to scan, and when a search fails or the budget is spent. A
 restricted user gets none, since its absence would reveal a hidden name.
+
+The same searches find stored text that a statement compares with a number, and the reverse, once
+``mismatch_suspicion.py`` has a reason for one. So the warning does not depend on the plan.
 """
 
 import asyncio
 import dataclasses
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import suppress
+from functools import partial
+from math import inf
 from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.common.scheduling.deadlines import now, within
+from cluster_core.coordinator.statements.execution import mismatch_suspicion
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
-from cluster_core.cypher.notifications import Name, unknown_name
+from cluster_core.cypher.notifications import Mismatch, Name, unknown_name
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.store import Of, Search
 from cluster_core.errors import KotobaError, TooLarge
@@ -53,25 +60,41 @@ class Notifier:
     """Adds notifications to results. A server has one, which runs one search at a time."""
 
     def __init__(self, context: StatementContext) -> None:
-        scanned_max = min(SCANNED_MAX, context.limits.query_scanned_max)
-        limits = dataclasses.replace(context.limits, query_scanned_max=scanned_max)
-        self._context = dataclasses.replace(context, limits=limits)
+        self._context = _scanning_at_most(context, SCANNED_MAX)
+        self._mismatch_context = _scanning_at_most(context, mismatch_suspicion.SCANNED_MAX)
+        self._suspicion = mismatch_suspicion.MismatchSuspicion(context.sampler)
         self._known: set[Name] = set()
         """Names that have existed, or whose absence is too costly to prove."""
         self._is_searching = False
         self._window_ends = 0.0
         self._cost = 0
-        self._costs: Counter[Name] = Counter()
+        self._costs: Counter[Name | Mismatch] = Counter()
 
     async def annotated(
-        self, statement: Statement, result: CypherResult, *, may_search: bool
+        self,
+        statement: Statement,
+        result: CypherResult,
+        *,
+        is_restricted: bool,
+        has_changes: bool = False,
     ) -> CypherResult:
-        """Return ``result`` with notifications. ``may_search`` if it sees the stored graph."""
+        """Return ``result`` with notifications. ``has_changes`` if it sees uncommitted ones."""
         review = statement.program.review
         found, names = review.notifications, review.names
         if review.parameters or review.type_parameters or review.conditional:
             found += review.of_parameters(statement.text, statement.parameters)
-        if not self._known.issuperset(names) and may_search and _is_plain_read(result):
+        may_search = not is_restricted and result.rest is None and result.consistency == "strong"
+        if review.compared and may_search:
+            mismatches, has_result = review.mismatches(statement.parameters), _has_result(result)
+            for mismatch, start in mismatches.items():
+                is_due = self._suspicion.is_due(mismatch, has_result=has_result)
+                if is_due and await self._is_stored(mismatch):
+                    found += (mismatch.notification(statement.text, start),)
+        if (
+            not self._known.issuperset(names)
+            and may_search
+            and not (has_changes or result.effects != _NO_EFFECTS)
+        ):
             absent = await self._absent([name for name in names if name not in self._known])
             found += tuple(unknown_name(name, statement.text, names[name]) for name in absent)
         return replace(result, notifications=(*result.notifications, *found)) if found else result
@@ -79,27 +102,58 @@ class Notifier:
     async def _absent(self, names: list[Name]) -> list[Name]:
         """Return those of ``names`` that are proven absent."""
         names = self._affordable(names)
-        if not names:
-            return []
-        reader = self._context.snapshot_reader(track_reads=False, lasting=True)
+        try:
+            if not (
+                names and await self._run(self._context, names, partial(self._search, names=names))
+            ):
+                return []
+        except TooLarge:
+            self._known.update(names)
+        return [name for name in names if name not in self._known]
+
+    async def _is_stored(self, mismatch: Mismatch) -> bool:
+        """Return True if an element is proven to have such a value."""
+        is_of_nodes, labels, key = mismatch.where
+        if "\0" in "".join(labels) or not self._affordable([mismatch]):
+            return False
+        where = Comparison(key, "ge", "" if mismatch.is_text else -inf)
+        search, is_found = Search("nodes" if is_of_nodes else "edges", labels, where), False
+
+        async def find(reader: SnapshotReader) -> None:
+            nonlocal is_found
+            is_found = await self._finds(reader, search)
+
+        with suppress(TooLarge):
+            await self._run(self._mismatch_context, [mismatch], find)
+        self._suspicion.note_search(mismatch, is_found=is_found)
+        return is_found
+
+    async def _run(
+        self,
+        context: StatementContext,
+        subjects: Collection[Name | Mismatch],
+        search: Callable[[SnapshotReader], Awaitable[None]],
+    ) -> bool:
+        """Run a search at the cost of ``subjects``. Return False if it fails. Raises TooLarge."""
+        reader = context.snapshot_reader(track_reads=False, lasting=True)
         reader.begin(within(SEARCH_S_MAX))
         self._is_searching = True
         try:
             async with asyncio.timeout_at(reader.deadline):
-                await self._search(reader, names)
+                await search(reader)
         except TooLarge:
-            self._known.update(names)
+            raise
         except KotobaError, ReadAgain, TimeoutError:
             self._cost = WINDOW_COST_MAX  # do not delay further statements during an outage
-            return []
+            return False
         finally:
             self._is_searching = False
-            cost = reader.scanned + SEARCH_COST * len(names)
+            cost = reader.scanned + SEARCH_COST * len(subjects)
             self._cost += cost
-            self._costs.update(dict.fromkeys(names, cost))
-        return [name for name in names if name not in self._known]
+            self._costs.update(dict.fromkeys(subjects, cost))
+        return True
 
-    def _affordable(self, names: list[Name]) -> list[Name]:
+    def _affordable[T: Name | Mismatch](self, names: list[T]) -> list[T]:
         if (moment := now()) >= self._window_ends:
             self._window_ends, self._cost = moment + WINDOW_S, 0
             self._costs.clear()
@@ -149,6 +203,12 @@ class Notifier:
         return sum(sample.count for sample in samples) > ELEMENTS_MAX
 
 
-def _is_plain_read(result: CypherResult) -> bool:
-    """Return True if the statement has read the present graph to its end, and changed nothing."""
-    return result.rest is None and result.consistency == "strong" and result.effects == _NO_EFFECTS
+def _scanning_at_most(context: StatementContext, entries: int) -> StatementContext:
+    scanned_max = min(entries, context.limits.query_scanned_max)
+    limits = dataclasses.replace(context.limits, query_scanned_max=scanned_max)
+    return dataclasses.replace(context, limits=limits)
+
+
+def _has_result(result: CypherResult) -> bool:
+    """Return False for no rows, and for the one row of zeros, nulls or empty lists of a total."""
+    return len(result.rows) > 1 or any(map(any, result.rows))

@@ -183,7 +183,7 @@ class Statements:
         elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
         if activity.client.wants_notifications:
             result = await self._notifier.annotated(
-                statement, result, may_search=self._context.policy is None
+                statement, result, is_restricted=self._context.policy is not None
             )
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 

@@ -164,8 +164,12 @@ class OpenTransaction:
             if isinstance(result.rest, SuspendedStatement):
                 self._adopt(result.rest)
             if self._activity.client.wants_notifications:
-                may_search = not isolation.store.changes.touched and self._context.policy is None
-                result = await self._notifier.annotated(prepared, result, may_search=may_search)
+                result = await self._notifier.annotated(
+                    prepared,
+                    result,
+                    is_restricted=self._context.policy is not None,
+                    has_changes=bool(isolation.store.changes.touched),
+                )
             await isolation.remember(prepared, result)
         except BaseException as error:
             was_open = self.is_open

@@ -59,6 +59,16 @@ class Sample:
         self.count: Final = count
         self._drawn = drawn
         self._per_value: dict[str, float] = {}
+        self._types: dict[str, set[type]] | None = None
+
+    def types_of(self, name: str) -> set[type] | None:
+        """Return the types that a property has in the sample, or None if it is absent."""
+        if self._types is None:
+            self._types = {}
+            for properties in self._drawn:
+                for key, value in properties.items():
+                    self._types.setdefault(key, set()).add(type(value))
+        return self._types.get(name)
 
     def matching(self, where: Where) -> float:
         if not self._drawn:
@@ -124,6 +134,10 @@ class Sampler:
             if len(self._known) > SAMPLES_MAX:
                 del self._known[next(iter(self._known))]
         return sample
+
+    def latest(self, kind: int, label: str | None) -> Sample | None:
+        """Return the cached sample, however old, and draw none."""
+        return self._known.get((kind, label), (0, None))[1]
 
     def discard(self, label: str | None) -> None:
         """Forget the samples of ``label``, or all, and make the database's plans stale."""

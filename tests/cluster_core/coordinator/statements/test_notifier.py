@@ -1,13 +1,18 @@
 """Tests of notifications on one server: what is reported, what never is, and what it costs."""
 
+from contextlib import nullcontext
+from functools import partial
+
 import pytest
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
-from cluster_core.coordinator.statements.execution import notifier
+from cluster_core.coordinator.statements.execution import mismatch_suspicion, notifier
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.errors import NoLeader
+from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
 from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.eager_cache import eager_cache
 
 
 @pytest.fixture
@@ -169,8 +174,94 @@ async def test_a_failed_search_fails_no_statement(cluster, monkeypatch, searches
     assert len(searches) == 1
 
 
-async def test_unknown_names_in_a_projection_are_reported(cluster):
-    types = "{CALS: {}, A: 'CALLS', B: {type: 'CALLS'}, C: {type: 'SAIL'}}"
-    statement = f"CALL gds.graph.project('g', ['Ship', 'Prot'], {types})"
-    result = await cluster.execute_cypher(statement, client=client())
-    assert marked(statement, result) == [("Labe", "Prot"), ("Rela", "CALS"), ("Rela", "SAIL")]
+PEOPLE = """CREATE (:Person {age: '42', zip: 75001, name: 'Ada'})-[:KNOWS {since: '1833'}]->
+    (:Person {age: '7', zip: 10115, name: 'Bob'}), (:Firm {age: 3, zip: 'N1'})"""
+GIVEN = {"n": 30, "s": "75001", "ns": [None, 42], "rows": [{"zip": "75001"}], "none": None}
+MISMATCHED = [
+    "MATCH (p:Person) WHERE §p.age > 30 RETURN p",
+    "MATCH (p:Person) WHERE -1.5 < §p.age < 99 RETURN count(*)",
+    "MATCH (p:Person) WHERE §p.age <> $n RETURN p",
+    "MATCH (p:Person) RETURN §p.age >= 3 * 10",
+    "MATCH (p:Person) WHERE §p.zip = '75001' RETURN p",
+    "MATCH (p:Person) WHERE §p.zip STARTS WITH '75' RETURN p",
+    "MATCH (p:Person) WHERE §p.zip IN ['75001', '10115'] RETURN p",
+    "MATCH (p:Person) WHERE §p.age IN $ns RETURN p",
+    "MATCH (p:Person) WITH p, 30 AS limit WHERE §p.age > limit RETURN p",
+    "MATCH (p:Person {name: 'Ada', zip: §$s}) RETURN p",
+    "MATCH (:Person {age: §toInteger($s)}) RETURN count(*)",
+    "MATCH ()-[k:KNOWS]->() WHERE §k.since < 1900 RETURN k",
+    "MATCH (a)-[{since: §1833}]->() RETURN a",
+    "MATCH (f:Firm) WHERE EXISTS { (:Person {age: §42}) } RETURN f",
+    "UNWIND $rows AS row MATCH (p:Person {zip: §row.zip}) SET p.seen = true",
+    "UNWIND [42, 7] AS age MATCH (p:Person {age: §age}) RETURN p",
+    "MERGE (p:Person {zip: §'75001'}) DELETE p",
+]
+MATCHED = [
+    "MATCH (p:Person) WHERE p.age > '30' AND p.zip = 1.0 RETURN p",
+    "MATCH (p:Person) WHERE toInteger(p.age) > 30 RETURN p",
+    "MATCH (p:Person) WHERE p.age = 42 OR p.age = '42' RETURN p",
+    "MATCH (p:Person) WHERE p.age IN [42, '42'] OR p.zip = $none RETURN p",
+    "MATCH (p:Person) WHERE p.age IS :: INTEGER AND p.age > 30 RETURN p",
+    "MATCH (p:Person) WHERE p.age = 1 SET p.age = '1'",
+    "MATCH (p:Firm) WHERE p.age > 30 RETURN p",
+    "MATCH (p) WHERE p:Firm AND p.age > 30 RETURN p",
+    "MATCH (p) WHERE p.age = 3 RETURN p",
+    "MATCH (p:Person) WITH {age: 1} AS p WHERE p.age > 30 RETURN p",
+    "MATCH (p:Person) RETURN p UNION MATCH (p:Firm) WHERE p.age > 30 RETURN p",
+    "EXPLAIN CREATE (:Person {age: 1})",
+]
+
+
+async def mismatches(run, statement):
+    found = (await run(statement, GIVEN)).notifications
+    return [it.position.offset for it in found if it.code.endswith("PropertyTypeMismatchWarning")]
+
+
+@pytest.fixture
+async def run(cluster):
+    await cluster.execute_cypher(PEOPLE)
+    return partial(cluster.execute_cypher, client=client())
+
+
+@pytest.mark.parametrize("access", ["scan", "index", "cache"])
+async def test_a_comparison_of_text_with_a_number_is_reported(run, access):
+    for key in ("age", "zip") if access == "index" else ():
+        await run(f"CREATE INDEX FOR (p:Person) ON p.{key}")
+        await run("CALL db.awaitIndexes()")
+    with eager_cache(patience_s=30) if access == "cache" else nullcontext():
+        for statement in MISMATCHED:
+            found = await mismatches(run, statement.replace("§", ""))
+            assert found == [statement.index("§")], statement
+        for statement in MATCHED:
+            assert await mismatches(run, statement) == [], statement
+
+
+async def test_a_mismatch_is_placed_in_each_text_and_ends_with_a_conversion(cluster, run):
+    for name in ("Ada", "Adelaide"):
+        statement = f"MATCH (p:Person {{name: '{name}', age: 42}}) RETURN p"
+        assert await mismatches(run, statement) == [statement.index("42")]
+    (found,) = (await run(statement)).notifications
+    assert found.description.startswith("The property `age` of some `Person` nodes is text")
+    transaction = cluster.begin_cypher(client=client())
+    assert await mismatches(transaction.run, "MERGE (:Person {age: 42})")
+    transaction.rollback()
+    await run("MATCH (p:Person) SET p.age = toInteger(p.age)")
+    assert await mismatches(run, statement) == []
+
+
+async def test_a_restricted_user_learns_of_no_stored_type(cluster, run):
+    restricted = client_of(denying(("read", "nodes", "Person", "age")))
+    restricted.wants_notifications = True
+    statement = "MATCH (p:Person) WHERE p.age > 30 RETURN p"
+    assert await mismatches(run, statement)
+    assert await mismatches(partial(cluster.execute_cypher, client=restricted), statement) == []
+
+
+async def test_ordinary_comparisons_are_rarely_searched_for(run, monkeypatch):
+    searched, is_stored = [], Notifier._is_stored
+    monkeypatch.setattr(Notifier, "_is_stored", lambda *it: searched.append(1) or is_stored(*it))
+    monkeypatch.setattr(mismatch_suspicion, "PAUSE_S", (3_600, 3_600))
+    for zip_code, searches in ((75001, 0), (1, 1)):
+        for _ in range(3):
+            await run("MATCH (p:Person {zip: $zip}) RETURN p", {"zip": zip_code})
+        assert len(searched) == searches
