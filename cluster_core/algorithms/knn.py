@@ -206,7 +206,8 @@ def _adjacent(numbers: Numbers, ties: _Ties, count: int) -> _Shortlist:
         equals_begin = ordered.searchsorted(values)
         slack = ordered.searchsorted(values, "right") - equals_begin - len(window)
         starts = np.where(slack > 0, equals_begin + ties.offsets(nodes, slack + 1), starts)
-        return order.take(starts[:, None] + window)
+        others: Array = order.take(starts[:, None] + window)
+        return others
 
     return _Shortlist(numbers, candidates, 2 * count, len(window) / 8)
 

@@ -25,6 +25,8 @@ __all__ = [
     "never_due_warning",
 ]
 
+type Moment = float | DateTime | LocalDateTime | Date
+
 BATCH_MAX: Final = 1_000
 """The elements that one transaction deletes, not counting the relationships of nodes."""
 YEAR_1973_MS: Final = 94_694_400_000
@@ -32,14 +34,12 @@ _YEAR_1_MS: Final = -62_135_596_800_000
 _YEAR_10000_DAY: Final = 2_932_897
 _LAST_ZONE_NS: Final = DAY_NS // 2
 """The last time zone is 12 hours behind UTC."""
-_STRINGS: Final = {"strings": "\U0010ffff"}
-_ZONELESS: Final = {
+_STRINGS: Final[dict[str, Moment | str]] = {"strings": "\U0010ffff"}
+_ZONELESS: Final[dict[str, Moment | str]] = {
     "dates": Date(_YEAR_10000_DAY),
     "local datetimes": LocalDateTime(_YEAR_10000_DAY, 0),
 }
 """An upper bound for each type."""
-
-type Moment = float | DateTime | LocalDateTime | Date
 
 
 class ValueRange(NamedTuple):
