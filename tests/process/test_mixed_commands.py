@@ -68,6 +68,17 @@ Builder.finish = finish_later
 runpy.run_module("kotoba_server", run_name="__main__")
 """
 """A server whose builds of the column cache cannot end while the file ``hold`` exists."""
+INTERRUPTED_IMPORT = """
+import os, sys
+from importlib.metadata import entry_points
+from kotoba_server.importer import ledger
+
+owner = ledger.Chunks
+finish, calls = owner.finish, iter([True, False])
+owner.finish = lambda *arguments: finish(*arguments) if next(calls) else os._exit(9)
+entry_points(group="console_scripts")["kotoba"].load()()
+"""
+"""A command that dies when the cluster has written its second chunk, before that is recorded."""
 
 
 def kotoba(source, cluster, *arguments, check=True):
@@ -143,6 +154,29 @@ def test_an_import_of_wrapped_properties_stores_what_it_did(previous_release, tm
         cluster.wait_settled(PATIENCE_S)
         for name, case in IMPORTS.items():
             assert stored(ROOT, db, case) == stored(previous_release, db, case) != [], name
+
+
+@pytest.mark.parametrize(
+    ("options", "last"),
+    [([], ["3", "3.10"]), (["--bulk"], ["3", "3.10"]), (["--infer-types"], [3, 3.1])],
+)
+def test_an_import_of_the_previous_release_resumes_with_its_types(
+    previous_release, tmp_path, options, last
+):
+    cluster = LocalCluster(1, folder=tmp_path / "cluster", options={"partition_count": 1})
+    arguments = ["import", "--nodes=P=a.csv", "--edges=R=e.csv", "--create-missing-nodes"]
+    arguments += ["--chunk=1", "--connections=1", *options]
+    with cluster, Client(cluster.urls[0]) as db:
+        cluster.wait_settled(PATIENCE_S)
+        (cluster.folder / "a.csv").write_text("id,python\n1,\n2,3.9\n3,3.10\n")
+        (cluster.folder / "e.csv").write_text("source,target\n1,3\n2,4\n")
+        command = ["env", python_path(previous_release), sys.executable, "-c", INTERRUPTED_IMPORT]
+        command += [f"--url={cluster.urls[0]}", *arguments]
+        assert subprocess.run(command, cwd=cluster.folder, check=False).returncode == 9
+        kotoba(ROOT, cluster, *arguments)
+        nodes = db.cypher("MATCH (n) RETURN n.id, n.python ORDER BY n.id").rows
+        assert [node[0] for node in nodes] == list(map(type(last[0]), "1234"))
+        assert (list(nodes[2]), db.find_edges().count()) == (last, 2)
 
 
 def test_the_previous_release_reads_a_load_job_and_short_pages(previous_release, tmp_path):

@@ -15,7 +15,7 @@ def import_(url: str, options: ImportOptions) -> None:
     """Import from CSV, Parquet, Excel, JSON and GraphML files, or from Neo4j.
 
     \b
-      kotoba import --nodes Person=people.csv --edges KNOWS=knows.csv --infer-types
+      kotoba import --nodes Person=people.csv --edges KNOWS=knows.csv
 
     \b
     people.csv:  id,name,age          knows.csv:  source,target,since

@@ -83,12 +83,13 @@ class ImportOptions:
         bool, Option("--dry-run", help="Show columns, types and first rows; needs no server.")
     ] = False
     infer_types: Annotated[
-        bool,
+        bool | None,
         Option(
-            "--infer-types",
-            help="Find numbers, booleans and dates in untyped columns, but not in JSON strings.",
+            "--infer-types/--no-infer-types",
+            help="Find booleans and dates as well as numbers in untyped CSV columns, or keep them "
+            "all as text. Default: numbers, under a plain header.",
         ),
-    ] = False
+    ] = None
     encoding: Annotated[
         str | None,
         Option(

@@ -199,7 +199,10 @@ LOG = "--nodes Person:Log=log.csv"
 def test_a_plain_id_that_no_edge_needs_is_a_property(s, commands, ids):
     write(log=f"id,item\n{ids[0]},pen\n{ids[1]},ink\n")
     assert [s.load(f"{command} --state s") for command in commands] == [0] * len(commands)
-    assert s.rows("MATCH (n:Log) RETURN n.item, n.id") == [("ink", ids[1]), ("pen", ids[0])]
+    assert s.rows("MATCH (n:Log) RETURN n.item, toString(n.id)") == [
+        ("ink", ids[1]),
+        ("pen", ids[0]),
+    ]
     assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben"), ("Ben", "Cy")]
 
 
@@ -415,7 +418,7 @@ def test_the_column_that_holds_the_ends_is_named(s, header):
     assert "in the column 'name' of people.csv" in s.said
     assert "--create-missing-nodes" not in s.said
     assert s.load(f"{FILES} {s.said.partition(', add ')[2]}") == 0
-    assert s.edges() == [("1", "KNOWS", "2")]
+    assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben")]
 
 
 def test_a_parquet_folder_is_imported_once(s):
@@ -450,9 +453,16 @@ def test_missing_nodes_are_created_once_despite_interruptions(new, monkeypatch, 
 
 @pytest.mark.parametrize(
     ("end", "option", "ids"),
-    [("2", "", ["1", "2"]), ("2", "--infer-types", [1, 2]), ("02", "--infer-types", ["02", "1"])],
+    [
+        ("2", "", [1, 2]),
+        ("2", "--no-infer-types", ["1", "2"]),
+        ("2\n" + "1,2\n" * 200 + "1,x", "", ["1", "2", "x"]),
+        ("2", "--infer-types", [1, 2]),
+        ("02", "--infer-types", ["02", "1"]),
+    ],
+    ids=lambda value: str(value)[:16],
 )
-def test_missing_nodes_have_numeric_ids_on_request(s, end, option, ids):
+def test_missing_nodes_have_numeric_ids_if_all_are_integers(s, end, option, ids):
     write(links=f"source,target\n1,{end}\n")
     assert s.load(f"--edges L=links.csv --create-missing-nodes {option}") == 0
     assert s.rows("MATCH (n) RETURN n.id") == [(one,) for one in ids]
@@ -540,3 +550,75 @@ def test_a_primary_key_may_be_a_foreign_key(s):
 def test_a_wrong_foreign_key_is_refused(s, pattern, said):
     assert (s.load(f"{FILES} --foreign-key '{pattern}'"), s.counts()) == (2, (0, 0))
     assert said in s.said
+
+
+# Types
+
+AGES = "id,age\n1,34\n2,9\n3,101\n"
+PLAIN = "--nodes Person=ages.csv"
+
+
+def ages(s):
+    return s.db.cypher("MATCH (n:Person) RETURN n.id, n.age ORDER BY toString(n.id)").rows
+
+
+def test_a_property_that_is_stored_as_text_stays_text(new):
+    new.db.cypher("CREATE (:Person {id: '1', age: '33'}), (:Other {size: '1'})")
+    write(ages="id,age,size\n1,34,5\n2,9,6\n")
+    assert new.load(f"{PLAIN} --update --node-key Person=id") == 0
+    assert new.rows("MATCH (n:Person) RETURN n.id, n.age, n.size") == [
+        ("1", "34", 5),
+        ("2", "9", 6),
+    ]
+    assert "importing id, age as text, because the graph has that type" in new.said
+    assert new.load(f"{PLAIN} --update --infer-types --id-type string") == 0
+    assert new.rows("MATCH (n:Person) RETURN n.id, n.age") == [("1", 34), ("2", 9)]
+
+
+def test_an_odd_value_leaves_the_numbers_of_a_stored_property_numbers(s):
+    write(ages=AGES)
+    assert s.load(PLAIN) == 0
+    write(ages=AGES + "4,50\nA5,unknown\n")
+    assert s.load(PLAIN) == 0
+    assert list(map(tuple, ages(s)))[2:] == [(3, 101), (4, 50), ("A5", "unknown")]
+    assert "stayed text" not in s.said
+
+
+@pytest.mark.parametrize("key", ["7", "'7'"])
+def test_edges_and_missing_nodes_follow_the_type_of_stored_keys(new, key):
+    new.db.cypher(f"CREATE (:Person {{id: {key}}})")
+    write(links=":START_ID(Person),:END_ID(Person)\n7,7\n", more="source,target\n7,8\n")
+    assert new.load("--update --node-key Person=id --edges A=links.csv") == 0
+    missing = "--create-missing-nodes --missing-label Person"
+    assert new.load(f"--update --edges B=more.csv {missing}") == 0
+    kind = int if key == "7" else str
+    assert new.edges() == [(kind(7), "A", kind(7)), (kind(7), "B", kind(8))]
+    assert new.counts() == (2, 2)
+
+
+def test_a_foreign_key_is_read_as_it_is_written(s):
+    write(parts="id,within\n1.50,\n2.50,1.50\n")
+    assert s.load("--nodes P=parts.csv --map within=owner --foreign-key 'P.owner-[IN]->P'") == 0
+    assert s.edges() == [("2.50", "IN", "1.50")]
+
+
+@pytest.mark.parametrize("mode", ["", "--bulk"])
+@pytest.mark.parametrize(("first", "kind"), [("", int), ("--no-infer-types", str)])
+def test_a_resumed_import_keeps_its_types(new, monkeypatch, mode, first, kind):
+    """``--no-infer-types`` leaves the state that 0.9.0 left."""
+    write(ages="id,age\n1,\n2,\n3,101\n", rest="id,age\n4,5\n")
+    options = f"{PLAIN} --nodes Person=rest.csv --chunk 1 --connections 1 {mode}"
+    assert interrupted(new, f"{options} {first}", monkeypatch, after=1) == 1
+    if not first:
+        assert new.load(f"{options} --no-infer-types") == 2
+    assert new.load(options) == 0
+    assert [age for _, age in ages(new)] == [None, None, kind(101), kind(5)]
+
+
+def test_an_emptied_graph_gets_numbers_despite_an_earlier_import_of_text(s):
+    write(ages=AGES)
+    assert s.load(f"{PLAIN} --no-infer-types") == s.load(PLAIN) == 0
+    assert s.rows("MATCH (n) RETURN max(n.age), count(*)") == [("9", 3)]
+    s.db.cypher("MATCH (n) DELETE n")
+    assert s.load(PLAIN) == 0
+    assert s.rows("MATCH (n) RETURN max(n.age), count(*)") == [(101, 3)]

@@ -138,10 +138,13 @@ def given_header(rng):
 
 
 def stored(options):
-    """Return the nodes and the edges, or None if the command is refused or a row fails."""
+    """Return the nodes and the edges, or None if the command is refused or a row fails.
+
+    Releases differ in their default for types, so it is given.
+    """
     rows = []
     try:
-        for source in sources_of(ImportOptions(**options)):
+        for source in sources_of(ImportOptions(**{"infer_types": False} | options)):
             with closing(Reading(source)) as reading:
                 rows += reading
         if any(isinstance(row, BadRow) for row in rows):

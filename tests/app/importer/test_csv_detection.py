@@ -81,7 +81,7 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
     ],
 )
 def test_data_is_not_mistaken_for_layout(tmp_path, content, rows):
-    assert read(tmp_path, content) == rows
+    assert read(tmp_path, content, infer_types=False) == rows
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_stray_quotes_swallow_no_rows(tmp_path):
 
 def test_rows_that_quotes_join_late_in_a_file_are_each_listed(tmp_path):
     content = "id,t\n" + "1,x\n" * 300 + '2,"a\n3,b\n4,c"\n5,d\n'
-    assert read(tmp_path, content)[300:] == [302, 303, 304, {"id": "5", "t": "d"}]
+    assert read(tmp_path, content)[300:] == [302, 303, 304, {"id": 5, "t": "d"}]
 
 
 def test_a_subtotal_and_a_value_without_a_column_are_listed(tmp_path):
@@ -168,7 +168,7 @@ async def test_identity_and_chunks_are_those_of_the_previous_release(tmp_path):
 
 def test_an_unquoted_comma_and_space_is_text_if_that_gives_the_row_its_width(tmp_path):
     content = "id,at,town\n1,Mill,Ely\n2,12, High St,Ely\n3,a,b,c\n4,Quay,Rye\n"
-    assert read(tmp_path, content)[1:3] == [{"id": "2", "at": "12, High St", "town": "Ely"}, 4]
+    assert read(tmp_path, content)[1:3] == [{"id": 2, "at": "12, High St", "town": "Ely"}, 4]
     assert read(tmp_path, content, quote='"')[1:3] == [3, 4]
 
 
@@ -231,7 +231,7 @@ def test_a_short_row_may_begin_like_a_comment(tmp_path):
 )
 def test_a_commented_header_is_no_row_below_a_given_one(tmp_path, above, row, delimiter):
     content = f"{above}\n{row}\n{row}\n".replace("~", delimiter)
-    given = {"node_header": "x,y", "delimiter": delimiter}
+    given = {"node_header": "x,y", "delimiter": delimiter, "infer_types": False}
     ((source, rows),) = planned(tmp_path, {"a.txt": content}, ["a.txt"], **given)
     assert [list(one.properties.values()) for one in rows] == [row.split("~")] * 2
     assert any("--comment none" in note for note in source.notes)
@@ -298,6 +298,6 @@ def test_a_delimiter_may_have_several_characters(tmp_path, delimiter, field, tit
     content = f"1~{field}\n2~Up\n".replace("~", delimiter)
     given = None if delimiter == "::" else delimiter
     assert read(tmp_path, content, "a.dat", delimiter=given, node_header="id,title") == [
-        {"id": "1", "title": title.replace("~", delimiter)},
-        {"id": "2", "title": "Up"},
+        {"id": 1, "title": title.replace("~", delimiter)},
+        {"id": 2, "title": "Up"},
     ]

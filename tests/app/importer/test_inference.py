@@ -10,7 +10,7 @@ from tests.app.importer.planned import planned, rows_of
 
 
 def values(folder, cells, header="v", **reading):
-    content = f"id;{header}\n" + "".join(f"p{n};{cell}\n" for n, cell in enumerate(cells))
+    content = f"id|{header}\n" + "".join(f"p{n}|{cell}\n" for n, cell in enumerate(cells))
     rows = rows_of(folder, {"a.csv": content}, ["a.csv"], **reading)
     return [row.properties.get("v") for row in rows]
 
@@ -76,10 +76,99 @@ def test_inferred_ids_still_match_edge_ends(tmp_path):
     assert (node.properties, node.key) == ({"id": 1}, edge.source)
 
 
-def test_inference_is_suggested_where_it_helps(tmp_path):
-    ((source, (row,)),) = planned(tmp_path, {"a.csv": "id,born,zip\n1,1985,01234\n"}, ["a.csv"])
-    assert row.properties["born"] == "1985"
-    assert source.hints == ("born stayed text; --infer-types finds numbers, booleans and dates",)
+def test_only_numbers_are_inferred_by_default(tmp_path):
+    files = {"a.csv": "id,born,size,zip,day,ok\n1,1985,2.5,01234,01/02/2024,true\n"}
+    ((source, (row,)),) = planned(tmp_path, files, ["a.csv"])
+    assert list(row.properties.values()) == [1, 1985, 2.5, "01234", "01/02/2024", "true"]
+    assert source.hints == (
+        "day, ok stayed text; --infer-types finds numbers, booleans and dates",
+        "zip stayed text because of '01234' in line 2",
+    )
+    ((source, (row,)),) = planned(tmp_path, files, ["a.csv"], infer_types=False)
+    assert (row.properties["born"], source.hints) == ("1985", ())
+
+
+@pytest.mark.parametrize("header", [":ID,n", "a:string,n", "~id,n"])
+def test_a_typed_header_keeps_its_other_columns_as_text(tmp_path, header):
+    files = {"a.csv": f"{header}\nx,7\n"}
+    ((source, (row,)),) = planned(tmp_path, files, ["a.csv"])
+    assert row.properties["n"] == "7"
+    assert source.hints == ("n stayed text; --infer-types finds numbers, booleans and dates",)
+    assert rows_of(tmp_path, files, ["a.csv"], infer_types=True)[0].properties["n"] == 7
+
+
+def test_a_mapping_leaves_a_header_plain(tmp_path):
+    (row,) = rows_of(tmp_path, {"a.csv": "no,n\n1,7\n"}, ["a.csv"], columns=["no=no:ID"])
+    assert row.properties == {"no": 1, "n": 7}
+
+
+@pytest.mark.parametrize("infers", [None, True])
+@pytest.mark.parametrize(
+    ("content", "named"),
+    [
+        ("v\n3.9\n3.10\n3.11\n", "3.10"),
+        ("v\n2.7\n" + "3.11\n" * 7_000 + "3.20\n", "3.20"),
+        ("version\n3.11\n3.10\n", "3.10"),
+        ("a;v\nx;12.400\ny;84.123\n", "12.400"),
+        ("a,v\nx,12.400\ny,950\n", "12.400"),
+        ("a;v\n1,5;12.400\n2,5;950\n", "12.400"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_a_doubtful_zero_stays_text_and_is_named(tmp_path, content, named, infers):
+    ((source, rows),) = planned(tmp_path, {"a.csv": content}, ["a.csv"], infer_types=infers)
+    found = [[*row.properties.values()][-1] for row in rows]
+    assert (named in found, set(map(type, found))) == (True, {str})
+    assert repr(named) in source.hints[-1]
+
+
+@pytest.mark.parametrize(
+    ("name", "cells"),
+    [
+        ("unit_price", ["3.9", "3.10"]),
+        ("net", ["3.90", "12.00", "4"]),
+        ("net", ["9.5", "12.50"]),
+        ("net", ["9.5", "3.10", "1.05"]),
+        ("north", ["54.7880", "54.78"]),
+        ("north", ["52.520", "13.405"]),
+    ],
+)
+def test_prices_and_measurements_are_numbers(tmp_path, name, cells):
+    rows = rows_of(tmp_path, {"a.csv": "\n".join([name, *cells])}, ["a.csv"], skip_lines=0)
+    assert [row.properties[name] for row in rows] == list(map(float, cells))
+
+
+@pytest.mark.parametrize(
+    "content",
+    ['a,v\nx,"1,234"\n', 'a,v\n2.5,"1,2"\n', "a,id\nx,1\ny,NA\n", "a,v\nx,\uff10\uff17\n"],
+)
+def test_by_default_a_doubt_keeps_text_and_refuses_nothing(tmp_path, content):
+    rows = rows_of(tmp_path, {"a.csv": content}, ["a.csv"])
+    assert {type([*row.properties.values()][-1]) for row in rows} == {str}
+
+
+@pytest.mark.parametrize(
+    ("other", "content", "expected"),
+    [
+        ("P:Q=b.csv", "n,x\n007,y\n", ["1", "007"]),
+        ("P=b.csv", "x,n\ny,2.5\n", [1.0, 2.5]),
+        ("P=b.csv", ":ID,n\ny,2\n", ["1", "2"]),
+        ("b.csv", ":LABEL,n\nQ;P,2\n", ["1", "2"]),
+        ("P=b.jsonl", '{"n": "2"}\n', ["1", "2"]),
+        ("P=b.jsonl", '{"n": 2.5}\n', [1.0, 2.5]),
+        ("Q=b.csv", "n\n007\n", [1, "007"]),
+    ],
+)
+def test_the_files_of_a_label_are_judged_together(tmp_path, other, content, expected):
+    files = {"a.csv": "n\n1\n", other.rpartition("=")[2]: content}
+    rows = rows_of(tmp_path, files, ["P=a.csv", other])
+    assert repr([row.properties["n"] for row in rows]) == repr(expected)
+
+
+def test_another_file_shows_the_decimal_mark(tmp_path):
+    files = {"a.csv": "a;n\nx;1.250\n", "b.csv": "a;n\ny;2.5\n"}
+    rows = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert [row.properties["n"] for row in rows] == [1.25, 2.5]
 
 
 def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
@@ -134,8 +223,8 @@ def test_codes_are_told_from_quantities_across_the_parts_of_a_table(tmp_path):
 
 
 @pytest.mark.parametrize("distance", [0, 7_000])
-def test_two_spellings_of_a_number_stay_text_only_under_the_name_of_a_code(tmp_path, distance):
-    files = {"a.csv": "section_no,dose\n2.20,2.20\n" + "1.5,1.5\n" * distance + "2.2,2.2\n"}
+def test_two_spellings_of_a_measurement_get_a_warning(tmp_path, distance):
+    files = {"a.csv": "section_no,dose\n2.20,2.20\n" + "1.5,1.5\n" * distance + "2.2,2.2\n3,0.05\n"}
     ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
     assert rows[0].properties == {"section_no": "2.20", "dose": 2.2}
     assert "--map 'dose=dose:string'" in source.hints[-1]

@@ -18,7 +18,7 @@ def test_plain_ends_refer_to_plain_ids(tmp_path, header):
     files = {"n.csv": "ID,name\na,Ada\n", "e.csv": f"id,{header},type\n7,a,a,KNOWS\n"}
     assert rows_of(tmp_path, files, ["n.csv"], ["e.csv"]) == [
         NodeRow(2, ("", "a"), [], {"ID": "a", "name": "Ada"}),
-        EdgeRow(2, ("", "a"), ("", "a"), "KNOWS", {"id": "7"}),
+        EdgeRow(2, ("", "a"), ("", "a"), "KNOWS", {"id": 7}),
     ]
 
 
@@ -68,7 +68,7 @@ def test_a_label_column_gives_labels_only_if_it_is_mapped(tmp_path):
 def test_a_mapping_applies_to_the_files_that_it_names(tmp_path):
     maps = ["name=title", "peo*.csv:#2=first", "./towns.csv:id=code:int"]
     found = rows_of(tmp_path, TWO_LABELS, NODES, columns=maps)
-    assert found[0].properties == {"id": "1", "first": "Ada"}
+    assert found[0].properties == {"id": 1, "first": "Ada"}
     assert found[2].properties == {"code": 1, "title": "Ely"}
 
 

@@ -61,7 +61,8 @@ def test_a_type_that_only_marks_an_edge_is_a_property(tmp_path):
 
 def test_a_period_yields_to_other_ends(tmp_path):
     period = {"from": "2001", "to": "2005"}
-    assert_read_alike(tmp_path, {**period, "source_id": "a", "target_id": "b", "type": "R"}, period)
+    edge = {**period, "source_id": "a", "target_id": "b", "type": "R"}
+    assert_read_alike(tmp_path, edge, period, infer_types=False)
 
 
 def test_a_mapping_is_above_the_names(tmp_path):

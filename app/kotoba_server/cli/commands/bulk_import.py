@@ -52,7 +52,9 @@ from kotoba_server.importer.planning.preview import (
 )
 from kotoba_server.importer.progress import Meter, metered
 from kotoba_server.importer.reading import check_header
+from kotoba_server.importer.resume.graph_checks import GraphChecks
 from kotoba_server.importer.resume.reruns import Reruns
+from kotoba_server.importer.resume.settled_types import SettledTypes
 from kotoba_server.private_files import close_to_others, write_privately
 
 __all__ = [
@@ -91,7 +93,7 @@ def import_files(url: str, options: ImportOptions) -> int:
         print_json(json_of(outcome, errors_path, update=options.update))
     else:
         print_table(outcome, errors_path, update=options.update, bulk=options.initial)
-    print_hints(sources)
+    print_hints([one.source for one in outcome.reports if isinstance(one.source, Source)])
     return INCOMPLETE if outcome.failed else 0
 
 
@@ -154,9 +156,7 @@ async def load(
 ) -> Outcome:
     """Import ``sources``, or what ``ledger`` says is left of them."""
     began = time.monotonic()
-    inputs: list[Input] = [*sources, *foreign_keys(options.foreign_keys, sources, ledger)]
-    if options.create_missing_nodes:
-        inputs += missing_nodes(inputs, options.missing_labels, ledger)
+    inputs = _inputs_of(options, ledger, sources)
     async with target_of(url, options) as (api, meter):
         meter.comparing(sum(source.size for source in sources))
         identified = await identify(inputs, meter.compared)
@@ -170,6 +170,13 @@ async def load(
             raise
         causes = causes_of(ledger.chunks.errors(identities))
         return Outcome(reports, causes, time.monotonic() - began, api.retried, known_before)
+
+
+def _inputs_of(options: ImportOptions, ledger: Ledger, sources: Sequence[Source]) -> list[Input]:
+    inputs: list[Input] = [*sources, *foreign_keys(options.foreign_keys, sources, ledger)]
+    if options.create_missing_nodes:
+        inputs += missing_nodes(inputs, options.missing_labels, ledger)
+    return inputs
 
 
 class _Run:
@@ -208,13 +215,21 @@ class _Run:
             return await self._bulk_load(), 0
         return await self._import()
 
+    async def _settle_types(self, node_keys: Keys) -> None:
+        """Call this once the ledger has forgotten whatever starts over."""
+        graph = None if self._options.initial else GraphChecks(self._api)
+        types = SettledTypes(graph, self._ledger, node_keys, self._meter.note)
+        derive = partial(_inputs_of, self._options, self._ledger)
+        self._identified = await types.settle(self._identified, derive)
+        self._inputs = [one.input for one in self._identified]
+
     async def _import(self) -> tuple[list[FileReport], int]:
         options, ledger = self._options, self._ledger
         if options.again:  # Refuse before the state is forgotten.
             require_ends(self._inputs, lambda _: False)
-        await self._reruns.before_import(
-            again=options.again, allow_duplicates=options.allow_duplicates
-        )
+        await self._reruns.before_import(again=options.again)
+        await self._settle_types({})
+        await self._reruns.admit(self._identified, allow_duplicates=options.allow_duplicates)
         require_ends(self._inputs, ledger.names.has_space)
         is_resuming = ledger.files.has_unfinished()
         loader = self._loader()
@@ -233,6 +248,7 @@ class _Run:
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
+        await self._settle_types({})
         is_starting = not self._ledger.files.records()
         if is_starting and (warning := warning_for_files(self._api.status, self._inputs)):
             self._meter.note(warning)
@@ -246,6 +262,8 @@ class _Run:
         if options.again:
             ledger.forget()
         ledger.require_no_bulk_load()
+        await self._reruns.before_update()
+        await self._settle_types(keys.nodes)
         of_nodes = await find_keys(
             api,
             self._inputs,
@@ -254,7 +272,6 @@ class _Run:
             waiting=self._meter.waiting,
         )
         require_ends(self._inputs, of_nodes.__contains__)
-        await self._reruns.before_update()
         newest = await api.request(
             "POST", "/v1/query", body={"query": {"kind": "find_nodes", "limit": 1}}
         )

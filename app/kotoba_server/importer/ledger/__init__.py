@@ -13,11 +13,20 @@ from hashlib import sha256
 from pathlib import Path
 
 from kotoba_server.importer.ledger.chunks import Chunks, Counts, RowError
-from kotoba_server.importer.ledger.files import FileProgress, FileRecord, Files
+from kotoba_server.importer.ledger.files import Begun, FileProgress, FileRecord, Files
 from kotoba_server.importer.ledger.names import MergeIdentities, NodeNames, Place
 from kotoba_server.importer.ledger.state_file import LedgerFailed, StateFile
 
-__all__ = ["Counts", "FileProgress", "FileRecord", "Ledger", "LedgerFailed", "Place", "RowError"]
+__all__ = [
+    "Begun",
+    "Counts",
+    "FileProgress",
+    "FileRecord",
+    "Ledger",
+    "LedgerFailed",
+    "Place",
+    "RowError",
+]
 
 
 class Ledger:

@@ -11,7 +11,7 @@ from kotoba_server.importer.ledger.chunks import Chunks
 from kotoba_server.importer.ledger.names import NodeNames
 from kotoba_server.importer.ledger.state_file import FILE_TABLES, LedgerFailed, StateFile
 
-__all__ = ["FileProgress", "FileRecord", "Files"]
+__all__ = ["Begun", "FileProgress", "FileRecord", "Files"]
 
 _EARLIER_PASSES: Final = -1
 """The number of a chunk that holds the counts of a reopened file's earlier passes."""
@@ -41,6 +41,14 @@ class FileRecord(NamedTuple):
     last_line: int
 
 
+class Begun(NamedTuple):
+    """How the rows of a file were read."""
+
+    done: bool
+    types: str | None
+    """The inferred types. None under ``--no-infer-types``, and if 0.9.0 began the file."""
+
+
 class Files:
     """The files of an import. Each has a number, and is recognized by its identity, a hash."""
 
@@ -50,16 +58,23 @@ class Files:
         self._chunks = chunks
 
     def open(
-        self, identity: bytes, name: str, chunk_rows: int, *, retries: bool = True
+        self,
+        identity: bytes,
+        name: str,
+        chunk_rows: int,
+        *,
+        retries: bool = True,
+        types: str | None = None,
     ) -> FileProgress:
         """Return the progress of the file with ``identity``, registering it if it is new.
 
-        A file keeps its chunk size once begun, because the Idempotency-Keys depend on it. A
+        A file keeps its chunk size and types once begun, because its requests depend on them. A
         finished file in which every row failed starts again under a new number: what its rows
         lacked, such as the end nodes of edges, may exist now. Without ``retries``, no file is
         reopened just for its failed edges.
         """
         self._forget_failed(identity)
+        is_new = self.begun(identity) is None
         self._reopen(identity, retries)
         made = self._db.execute(
             "INSERT OR IGNORE INTO files (identity, name, chunk_rows) VALUES (?, ?, ?)",
@@ -73,8 +88,23 @@ class Files:
             "FROM files JOIN passes USING (file) WHERE identity = ?",
             (_EARLIER_PASSES, identity),
         ).fetchone()
+        if is_new:
+            self._db.execute("DELETE FROM types WHERE file = ?", (file,))
+        if is_new and types is not None:
+            self._db.execute("INSERT INTO types VALUES (?, ?)", (file, types))
         self._db.commit()
         return FileProgress(file, chunk_rows, bool(done), *progress)
+
+    def begun(self, identity: bytes) -> Begun | None:
+        """Return None if no row of the file is written, or none of those that were appended."""
+        found = self._db.execute(
+            "SELECT file, done, types FROM files JOIN passes USING (file) "
+            "LEFT JOIN types USING (file) WHERE identity = ? AND NOT appended",
+            (identity,),
+        ).fetchone()
+        if found is None or (found[1] and not self._chunks.counts(found[0]).written):
+            return None
+        return Begun(bool(found[1]), found[2])
 
     def _forget_failed(self, identity: bytes) -> None:
         """Forget the file if all its rows failed.

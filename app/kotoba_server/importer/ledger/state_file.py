@@ -36,11 +36,12 @@ CREATE TABLE IF NOT EXISTS passes (
     node_passes INTEGER NOT NULL DEFAULT 0, appended INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS retries (
     file INTEGER, line INTEGER, PRIMARY KEY (file, line)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS types (file INTEGER PRIMARY KEY, types TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS admitted (identity BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 FILE_TABLES: Final = (
     *("files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums"),
-    *("witnesses", "passes", "retries"),
+    *("witnesses", "passes", "retries", "types"),
 )
 _TABLES: Final = ("facts", "admitted", *FILE_TABLES)
 _FORMAT: Final = "2"

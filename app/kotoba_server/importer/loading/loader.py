@@ -239,7 +239,9 @@ class Loader:
         _require_unchanged(one)
         chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
         name = str(file_of(source).path)
-        progress = self._ledger.files.open(one.identity, name, chunk_rows, retries=retries)
+        progress = self._ledger.files.open(
+            one.identity, name, chunk_rows, retries=retries, types=one.types
+        )
         self._numbers[id(source)] = progress.file
         if source.kind == "nodes":
             is_optional = source is file_of(source) and file_of(source).has_optional_ids

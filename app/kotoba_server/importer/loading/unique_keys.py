@@ -3,17 +3,20 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.database import program
 from kotoba_server.importer.loading.merge_operations import Keys
-from kotoba_server.importer.model.columns import Column
-from kotoba_server.importer.model.rows import NodeRow
+from kotoba_server.importer.model.columns import NUMBER_OR_TEXT, Column
+from kotoba_server.importer.model.rows import EdgeRow, NodeRow
 from kotoba_server.importer.planning.derived import Input, file_of, first_rows
 from kotoba_server.importer.planning.missing_nodes import MissingNodes
-from kotoba_server.importer.resume.graph_checks import other_types
+from kotoba_server.importer.planning.precedents import precedent_in
+from kotoba_server.importer.planning.surveys import NUMERIC
+from kotoba_server.importer.resume.graph_checks import GraphChecks, other_types
 
 __all__ = ["find_keys"]
 
@@ -61,7 +64,23 @@ async def find_keys(
     for source, label, rows in samples:
         if len(keys[label]) == 1:
             await _check_key_type(api, source, label, str(keys[label][0].name), rows)
+    for label in _spaces_of_ends(sources) & keys.keys():
+        if len(keys[label]) == 1 and keys[label][0].kind is None:
+            keys[label] = [await _with_stored_type(api, label, keys[label][0])]
     return keys
+
+
+def _spaces_of_ends(sources: Sequence[Input]) -> set[str]:
+    rows = (row for source in sources if source.kind == "edges" for row in first_rows(source))
+    return {end[0] for row in rows if isinstance(row, EdgeRow) for end in (row.source, row.target)}
+
+
+async def _with_stored_type(api: Api, label: str, key: Column) -> Column:
+    """Read the ends of edges, which are text, as numbers if the graph has such keys."""
+    name = str(key.name)
+    stored = await GraphChecks(api).values_of("nodes", label, {name}) or {}
+    has_numbers = precedent_in(stored.get(name, ())) in NUMERIC
+    return replace(key, role="id", kind=NUMBER_OR_TEXT) if has_numbers else key
 
 
 async def _check_key_type(

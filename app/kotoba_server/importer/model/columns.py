@@ -33,6 +33,7 @@ from kotoba_server.importer.model.notations import (
     NULL_MARKERS,
     Notation,
     date_readings,
+    exact_number,
     formatted_date,
     iso_time,
     number_readings,
@@ -40,12 +41,14 @@ from kotoba_server.importer.model.notations import (
 
 __all__ = [
     "EMPTY_STRING",
+    "NUMBER_OR_TEXT",
     "PANDAS_INDEX",
     "BadColumn",
     "BadValue",
     "Column",
     "Role",
     "name_in",
+    "number_or_text",
     "parse_column",
     "value_of",
     "values_of",
@@ -56,6 +59,9 @@ Role = Literal["property", "id", "label", "start", "end", "type", "ignore", "bla
 
 PANDAS_INDEX: Final = re.compile(r"__index_level_(\d+)__")
 """The name, in Parquet and Arrow, of an unnamed pandas index. A typed header is not one."""
+
+NUMBER_OR_TEXT: Final = "number or text"
+"""The type of a column that also has text, for a property that holds numbers elsewhere."""
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",
@@ -249,6 +255,15 @@ def _standard_number(text: str, decimal: str | None) -> str:
     return next(iter(readings.values()), "")
 
 
+def number_or_text(text: str, notation: Notation = _UNKNOWN_NOTATION) -> int | float | str:
+    """Convert a text if it is clearly a number."""
+    readings = number_readings(text.strip())
+    fitting = {readings[mark] for mark in readings if notation.decimal in (None, mark)}
+    number = exact_number(text.strip(), *fitting) if len(fitting) == 1 else None
+    loses_zero = notation.keeps_zeros and type(number) is float and text.rstrip().endswith("0")
+    return text if number is None or loses_zero else number
+
+
 def _bool(text: str) -> bool:
     known = BOOLEANS.get(text.lower())
     if known is None:
@@ -410,6 +425,8 @@ def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequ
 def _scalar(column: Column, field: Any) -> Any:
     if (kind := column.kind) is None or not isinstance(field, str):
         return json_text(field) if kind == "string" and is_nested(field) else field
+    if kind == NUMBER_OR_TEXT:
+        return number_or_text(field, column.notation)
     if kind not in _TRIMMED:
         return _CONVERSIONS[kind](field)
     text = field.strip()
@@ -423,4 +440,5 @@ def _scalar(column: Column, field: Any) -> Any:
 def _is_null(column: Column, text: str) -> bool:
     if text in column.notation.nulls:
         return True
-    return column.kind in _NULLABLE and text.strip() in NULL_MARKERS
+    is_quantity = column.kind == NUMBER_OR_TEXT and column.role == "property"
+    return (is_quantity or column.kind in _NULLABLE) and text.strip() in NULL_MARKERS

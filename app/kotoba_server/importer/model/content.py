@@ -41,6 +41,7 @@ class Table(NamedTuple):
     """If true, every cell is text. Otherwise a column without a declared type keeps its values."""
     notes: Sequence[str] = ()
     """Detected settings, as phrases for the user, such as "sheet 'People'"."""
+    delimiter: str = ""
 
 
 class Document(NamedTuple):

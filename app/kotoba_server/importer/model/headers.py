@@ -1,7 +1,8 @@
 """Header resolution: turns a file's header and the mappings into checked columns."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -10,7 +11,7 @@ from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.notations import Notation
 from kotoba_server.importer.model.sources import BadSource, Kind, ReadOptions, Source
 
-__all__ = ["HEADER_OF", "column_of", "columns_of", "declared_ids", "position_key"]
+__all__ = ["HEADER_OF", "column_of", "columns_of", "declared_ids", "is_typed", "position_key"]
 
 _UNNAMED: Final = re.compile(r"|Unnamed: \d+(\.\d+)?")
 """pandas gives such a name to a column that had none."""
@@ -40,10 +41,20 @@ def column_of(source: Source, text: str, key: str | None = None) -> Column:
     ``key`` is its position in a table.
     """
     key = key or text
-    column = source.implied.get(key) or _declared(source, text, key)
+    column = source.inferred.get(key) or source.implied.get(key) or _declared(source, text, key)
     if column.role == "id" and source.kind == "edges":  # nothing refers to an edge
         return replace(column, role="property" if column.name else "ignore", space="")
     return column
+
+
+def is_typed(header: Iterable[str]) -> bool:
+    """Test whether a header declares a role or a type. ``:escaped`` only protects its own text."""
+    for text in header:
+        with suppress(BadColumn):
+            column = parse_column(text)
+            if column.role != "property" or column.kind not in (None, "escaped"):
+                return True
+    return False
 
 
 def declared_ids(columns: Mapping[str, str]) -> dict[str, bool]:

@@ -6,7 +6,10 @@ readings, such as ``1,234`` or ``01/02/2024``, needs a :class:`Notation` that se
 
 import re
 from datetime import datetime
+from decimal import Decimal
 from typing import Final, NamedTuple
+
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = [
     "BOOLEANS",
@@ -14,7 +17,9 @@ __all__ = [
     "WHOLE_FLOAT",
     "Notation",
     "date_readings",
+    "exact_number",
     "formatted_date",
+    "is_exact",
     "iso_time",
     "number_readings",
 ]
@@ -46,6 +51,8 @@ class Notation(NamedTuple):
     """Missing values, even in text."""
     has_brackets: bool = False
     """If true, lists of strings are in brackets. Otherwise a bracket is part of a string."""
+    keeps_zeros: bool = False
+    """If true, a fraction that ends in 0 is text, in a column of numbers and text."""
 
 
 _TO_ASCII: Final = {0x2212: "-", 0xA0: " ", 0x202F: " ", 0x2019: "'"} | {
@@ -59,6 +66,10 @@ _NUMBERS: Final = {
     )
     for mark, group in (".,", ",.")
 }
+_CODE: Final = re.compile(r"\+.*|-?0\d.*|\d+[eE]\d+|.*[ .,]|.* .*|(\d+\.){3}\d+")
+"""Texts that could be read as numbers, but are postal codes, phone numbers and the like."""
+_FLOAT_DIGITS: Final = 17
+_NUMBER_CHARACTERS_MAX: Final = 400
 _MONTH_NAMES: Final = (
     *("january", "february", "march", "april", "may", "june", "july", "august", "september"),
     *("october", "november", "december"),
@@ -94,6 +105,22 @@ def number_readings(text: str) -> dict[str, str]:
             whole = whole.replace(group, "") if group else whole
             readings[mark] = f"{sign}{whole}{'.' if fraction else ''}{fraction}{exponent}"
     return readings
+
+
+def exact_number(text: str, reading: str) -> int | float | None:
+    """Return the number of one of a text's readings. None if it is a code, or would lose digits."""
+    if len(reading) > _NUMBER_CHARACTERS_MAX or _CODE.fullmatch(text) or _CODE.fullmatch(reading):
+        return None
+    if reading.lstrip("-").isdecimal():
+        return int(reading) if INT_MIN <= int(reading) <= INT_MAX else None
+    return float(reading) if is_exact(reading) else None
+
+
+def is_exact(text: str) -> bool:
+    """Test whether a float keeps every digit of a number."""
+    number = Decimal(text)
+    digits = len("".join(map(str, number.as_tuple().digits)).rstrip("0")) or 1
+    return digits <= _FLOAT_DIGITS and Decimal(f"{float(text):.{digits}g}") == number
 
 
 def date_readings(text: str) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -42,12 +42,18 @@ class ReadOptions:
     nulls: tuple[str, ...] = ()
     decimal: str | None = None
     date_format: str | None = None
-    infer_types: bool = False
+    infer_types: bool | None = None
+    """None infers only numbers, and only under a plain header."""
     id_type: str | None = None
 
     def given(self) -> dict[str, object]:
-        """Return the options that differ from their defaults."""
-        values = ((one, getattr(self, one.name)) for one in fields(self))
+        """Return the options that differ from their defaults.
+
+        ``--no-infer-types`` is left out, so that adding it resumes an import that stored text. The
+        ledger records the types.
+        """
+        named = replace(self, infer_types=self.infer_types or None)
+        values = ((one, getattr(named, one.name)) for one in fields(self))
         return {one.name: value for one, value in values if value != one.default}
 
 
@@ -102,6 +108,10 @@ class Source:
     """If true, an empty field removes the property from an existing entity."""
     implied: Mapping[str, Column] = field(default_factory=dict)
     """Planned columns, by position (``#1``) or JSON key. They override ``columns``."""
+    inferred: Mapping[str, Column] = field(default_factory=dict)
+    """The columns whose type is inferred, even if as text. They override ``implied``."""
+    row_labels: frozenset[str] = frozenset()
+    """The labels of the rows, where inference needs them. "" stands for a row without any."""
     id_space: str | None = None
     """The ID space of a node file whose id column planning found."""
     has_optional_ids: bool = False

@@ -1,4 +1,4 @@
-"""Tells codes such as the sections ``1.1`` and ``1.10`` from floats, which would merge them."""
+"""Tells floats from codes such as the version ``3.10``, whose last zero has a meaning."""
 
 import re
 import sqlite3
@@ -9,10 +9,15 @@ from typing import Final
 
 from kotoba_server.importer.model.columns import Column
 
-__all__ = ["Fractions", "is_code_column", "lost_code"]
+__all__ = ["Fractions", "is_code_column", "is_quantity", "lost_code", "padded_code"]
 
 _FRACTION: Final = re.compile(r"\.(\d+)")
 _PADDED: Final = re.compile(r"\.\d+0\b")
+_WHOLE: Final = re.compile(r"^-?\d+$", re.MULTILINE)
+_MEASURED: Final = re.compile(r"\.(0\d|\d{4})|-\d")
+"""The parts of a version or a section are counters: short, positive, and without leading zeros."""
+_VERSION: Final = re.compile(r"\.([1-46-9]0|100)\b")
+"""``.50`` is left out, because people write half of a unit so."""
 _DECIMAL: Final = re.compile(r"\d+(\.\d+)?")
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 _CODE_NAMES: Final = re.compile(
@@ -21,8 +26,9 @@ _CODE_NAMES: Final = re.compile(
 )
 _NUMBER_WORDS: Final = frozenset({"no", "nr", "num", "number"})
 _QUANTITY_NAMES: Final = re.compile(
-    "amount|balance|cost|distance|fee|height|lat|latitude|length|lng|lon|longitude|percent|price"
-    "|rate|rating|salary|score|temperature|total|value|weight|width"
+    "(amount|balance|betrag|cost|distance|eur|fare|fee|gbp|height|lat|latitude|length|lng|lon"
+    "|longitude|percent|precio|preis|prezzo|price|prix|rate|rating|salary|score|tax|temperature"
+    "|total|usd|value|weight|width)s?"
 )
 
 
@@ -32,11 +38,31 @@ class Fractions:
 
     widths: set[int] = field(default_factory=set)
     has_padding: bool = False
+    has_integers: bool = False
+    is_measured: bool = False
+    """True if some value can be no version or section."""
 
     def add(self, text: str) -> None:
-        if len(self.widths) < 2:
-            self.widths.update(map(len, _FRACTION.findall(text)))
-        self.has_padding = self.has_padding or bool(_PADDED.search(text))
+        """Survey values, one on each line."""
+        if "." in text:
+            if len(self.widths) < 2:
+                self.widths.update(map(len, _FRACTION.findall(text)))
+            self.has_padding = self.has_padding or bool(_PADDED.search(text))
+            self.is_measured = self.is_measured or bool(_MEASURED.search(text))
+        self.has_integers = self.has_integers or bool(_WHOLE.search(text))
+
+    def __or__(self, other: Fractions) -> Fractions:
+        return Fractions(
+            self.widths | other.widths,
+            self.has_padding or other.has_padding,
+            self.has_integers or other.has_integers,
+            self.is_measured or other.is_measured,
+        )
+
+    @property
+    def is_uneven(self) -> bool:
+        """True if the zeros at the end of some value are not there to fill a fixed width."""
+        return self.has_padding and len(self.widths) > 1
 
 
 def is_code_column(column: Column) -> bool:
@@ -45,8 +71,21 @@ def is_code_column(column: Column) -> bool:
     return column.role == "id" or any(map(_CODE_NAMES.fullmatch, nouns[-1:]))
 
 
+def is_quantity(column: Column) -> bool:
+    return not is_code_column(column) and any(map(_QUANTITY_NAMES.fullmatch, _words(column)))
+
+
 def _words(column: Column) -> list[str]:
     return [word.lower() for word in _WORD.findall(column.name or "")]
+
+
+def padded_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
+    """Return a value such as ``3.10``, if the column is named like a code or has only versions."""
+    if fractions.has_padding and is_code_column(column):
+        return next(filter(_PADDED.search, cells), None)
+    if fractions.is_uneven and not fractions.is_measured and not is_quantity(column):
+        return next(filter(_VERSION.search, cells), None)
+    return None
 
 
 def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
@@ -54,11 +93,10 @@ def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str
 
     They may if another value differs only by them, or if the column is named like a code.
     """
-    words, is_code = _words(column), is_code_column(column)
-    is_uneven = fractions.has_padding and len(fractions.widths) > 1
-    if is_code and is_uneven:
+    is_code = is_code_column(column)
+    if is_code and fractions.is_uneven:
         return next(filter(_PADDED.search, cells), None)
-    if is_code or (is_uneven and not any(map(_QUANTITY_NAMES.fullmatch, words))):
+    if is_code or (fractions.is_uneven and not is_quantity(column)):
         return _second_spelling(cell.strip() for cell in cells if is_code or "." in cell)
     return None
 

@@ -25,6 +25,7 @@ __all__ = [
     "first_rows",
     "identify",
     "identity_of",
+    "in_loading_order",
     "title_of",
 ]
 
@@ -65,6 +66,8 @@ class Identified(NamedTuple):
     identity: bytes
     stamp: tuple[int, int, int]
     size: int
+    types: str | None = None
+    """Its inferred types, for the ledger. None under ``--no-infer-types``."""
 
 
 def file_of(input: Input) -> Source:
@@ -77,18 +80,22 @@ def title_of(input: Input) -> str:
 
 
 async def identify(inputs: Sequence[Input], advanced: Callable[[int], None]) -> list[Identified]:
-    """Hash each file once, and return the inputs in loading order: nodes, then edges."""
+    """Hash each file once, and return the inputs in loading order."""
     files: dict[int, Identified] = {}
     for file in map(file_of, inputs):
         if id(file) not in files:
             stamp, size = file.stamp, file.size
             files[id(file)] = Identified(file, await file.identity(advanced), stamp, size)
-    ordered = sorted(inputs, key=lambda one: one.kind != "nodes")
+    ordered = in_loading_order(inputs)
     hashed = [files[id(file_of(one))] for one in ordered]
     return [
         file._replace(input=one, identity=identity_of(one, file.identity))
         for one, file in zip(ordered, hashed, strict=True)
     ]
+
+
+def in_loading_order(inputs: Sequence[Input]) -> list[Input]:
+    return sorted(inputs, key=lambda one: one.kind != "nodes")
 
 
 def identity_of(input: Input, file_identity: bytes) -> bytes:

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from kotoba_server.importer.ledger import Ledger
-from kotoba_server.importer.model.notations import WHOLE_FLOAT
+from kotoba_server.importer.model.notations import NULL_MARKERS, WHOLE_FLOAT
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row, Rows
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.derived import Derived, FileNumbers, first_rows
@@ -22,8 +22,7 @@ _PATTERN: Final = re.compile(
     r"(?P<column>.+?)\s*(?P<left><?)-\[:?(?P<type>[^\[\]]+)\]-(?P<right>>?)\s*(?P<target>.*)"
 )
 _EXAMPLE: Final = "'Order.customerID-[PLACED_BY]->Customer'"
-_NULLS: Final = frozenset({"", "null", "\\n", "na", "n/a", "#n/a", "<na>", "nan", "none", "nil"})
-"""Null markers, in lower case."""
+_NULLS: Final = frozenset(map(str.lower, NULL_MARKERS))
 
 
 class ForeignKey(Derived):
@@ -32,9 +31,8 @@ class ForeignKey(Derived):
     def __init__(
         self, origin: Source, column: str, type: str, space: str, ledger: Ledger, *, outgoing: bool
     ) -> None:
-        read = replace(
-            origin, columns={**origin.columns, column: f"{column}:string"}, empty_is_null=True
-        )
+        columns = {**origin.columns, column: f"{column}:string"}
+        read = replace(origin, columns=columns, inferred={}, empty_is_null=True)
         nodes = _first_nodes(read)
         if nodes and not any(column in node.properties for node in nodes):
             raise BadSource(f"{origin.path} has no column {column!r}")

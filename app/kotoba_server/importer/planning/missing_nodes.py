@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from typing import Final
 
 from kotoba_server.importer.ledger import Ledger
@@ -40,7 +41,8 @@ class MissingNodes(Derived):
         self._labels = list(labels)
         self._ledger = ledger
         self._nulls = {"\\N", *file_of(edges).options.nulls}
-        self._has_numbers = _has_numeric_ids(edges)
+        self.has_numbers = _has_numeric_ids(edges)
+        """If true, an ID that is an integer is stored as one."""
 
     def convert(self, rows: Rows, numbers: FileNumbers | None) -> list[Row]:
         firsts: dict[Key, int] = {}
@@ -52,6 +54,21 @@ class MissingNodes(Derived):
             firsts = {key: line for key, line in firsts.items() if key in held}
         return [self._node(key, line) for key, line in firsts.items()]
 
+    def labels(self) -> set[str]:
+        """Return the labels of the nodes. "" stands for none."""
+        return set(self._labels) or {
+            space for (space, _), _ in self._ends([*first_rows(self.origin)])
+        }
+
+    def has_only_integers(self) -> bool:
+        """Test the IDs of all rows."""
+        with closing(chunks_of(self.origin, _SCAN_ROWS)) as chunks:
+            for rows in (rows for chunk, _ in chunks for rows in chunk):
+                names = {name for (_, name), _ in self._ends(rows)} - self._nulls
+                if not all(map(_INTEGER.fullmatch, names)):
+                    return False
+        return True
+
     def _ends(self, rows: Rows) -> Iterator[tuple[Key, int]]:
         if isinstance(rows, ColumnBatch):
             ends = zip(rows.named[self._end].keys, rows.lines, strict=True)
@@ -62,7 +79,7 @@ class MissingNodes(Derived):
 
     def _node(self, key: Key, line: int) -> NodeRow:
         space, name = key
-        value = int(name) if self._has_numbers and _INTEGER.fullmatch(name) else name
+        value = int(name) if self.has_numbers and _INTEGER.fullmatch(name) else name
         return NodeRow(line, key, self._labels or ([space] if space else []), {"id": value})
 
 

@@ -49,9 +49,10 @@ def print_detected(sources: Sequence[Source]) -> None:
     """Print the notes of each file, and its columns unless the header declares them."""
     for source in sources:
         lines = list(source.notes)
-        if source.implied or (source.format == "csv" and source.id_space is None):
+        is_planned = source.implied or any(one.kind for one in source.inferred.values())
+        if is_planned or (source.format == "csv" and source.id_space is None):
             columns = [spec for _, spec in _columns(source)]
-            if source.implied or not any(":" in spec for spec in columns):
+            if is_planned or not any(":" in spec for spec in columns):
                 more = ", …" * (len(columns) > _COLUMNS_SHOWN)
                 lines.append(f"columns {', '.join(columns[:_COLUMNS_SHOWN])}{more}")
         if lines:

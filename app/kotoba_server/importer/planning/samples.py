@@ -21,8 +21,11 @@ __all__ = [
     "cell_batches",
     "cells_of",
     "field_names",
+    "labels_of",
+    "named_columns",
     "plain_properties",
     "sample_of",
+    "sampled_columns",
 ]
 
 _ROWS: Final = 5_000
@@ -56,6 +59,7 @@ class Sample:
     """The properties of finished nodes and edges that no mapping has touched."""
     has_labels: bool = False
     """True if some finished node has a label."""
+    delimiter: str = ""
 
 
 def sample_of(source: Source) -> Sample:
@@ -91,13 +95,37 @@ def _property_names(source: Source) -> Iterator[str]:
             yield from () if isinstance(row, BadRow) else row.properties
 
 
-def plain_properties(source: Source, sample: Sample) -> Iterator[tuple[Field, Column]]:
-    """Yield the sampled fields that are stored as properties, in any format."""
+def sampled_columns(source: Source, sample: Sample) -> Iterator[tuple[Field, Column]]:
+    """Yield each sampled field that has a valid column, in any format."""
     yield from ((one, Column("property", one.text)) for one in sample.properties)
     for one in sample.fields:
         with suppress(BadSource):  # Reading reports it.
-            if (column := column_of(source, one.text, one.key)).role == "property":
-                yield one, column
+            yield one, column_of(source, one.text, one.key)
+
+
+def plain_properties(source: Source, sample: Sample) -> Iterator[tuple[Field, Column]]:
+    """Yield the sampled fields that are stored as properties, in any format."""
+    return (pair for pair in sampled_columns(source, sample) if pair[1].role == "property")
+
+
+def named_columns(source: Source, sample: Sample) -> Iterator[tuple[Field, Column]]:
+    """Like :func:`plain_properties`, with the ID if it is a property too."""
+    pairs = sampled_columns(source, sample)
+    return (pair for pair in pairs if pair[1].name and pair[1].role in ("property", "id"))
+
+
+def labels_of(source: Source, sample: Sample) -> frozenset[str]:
+    """Return the labels or types that the command and the file's columns give, or else ""."""
+    labels = set(source.labels)
+    for one, column in sampled_columns(source, sample):
+        labels.add(column.label)
+        if column.role in ("label", "type"):
+            texts = {cell for cell in cells_of(source, one.key) if isinstance(cell, str)}
+            for text in texts:
+                labels.update(
+                    text.split(source.list_delimiter) if column.role == "label" else [text]
+                )
+    return frozenset(filter(None, map(str.strip, labels))) or frozenset({""})
 
 
 def cells_of(source: Source, key: str) -> Iterator[Any]:
@@ -128,7 +156,7 @@ def _table_sample(table: Table) -> Sample:
         rows += len(batch.ends)
         if rows >= _ROWS or (batch.ends and batch.ends[-1] >= _BYTES):
             break
-    return Sample(fields, table.notes, table.is_text, lines)
+    return Sample(fields, table.notes, table.is_text, lines, delimiter=table.delimiter)
 
 
 def _graph_sample(source: Source, graph: Graph) -> Sample:

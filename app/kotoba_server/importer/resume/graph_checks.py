@@ -6,7 +6,7 @@ A check that needs a scan may time out on a large graph, and then returns None.
 import math
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
 from datetime import datetime, time
 from http import HTTPStatus
@@ -25,6 +25,8 @@ __all__ = ["GraphChecks", "Match", "other_types"]
 _WITH_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d\d:\d\d")
 _SCAN_MS: Final = 30_000
 _ROWS_MAX: Final = 2_000
+_VALUES_SAMPLED: Final = 100
+_CONDITIONS_MAX: Final = 500
 _GROUPS_MAX: Final = 20
 """Kinds of nodes in one file that are searched for; each costs two scans of its label."""
 _SPLITS: Final = 8
@@ -61,6 +63,26 @@ class GraphChecks:
         if label is not None:
             query |= {"labels": [label]} if kind == "nodes" else {"label": label}
         return await self._rows(query) != []
+
+    async def values_of(
+        self, kind: Kind, label: str, names: Set[str]
+    ) -> dict[str, list[Any]] | None:
+        """Sample the stored values of some properties. The label "" stands for none."""
+        query: dict[str, Any] = {"kind": f"find_{kind}", "limit": _VALUES_SAMPLED}
+        if label:
+            query |= {"labels": [label]} if kind == "nodes" else {"label": label}
+        found: defaultdict[str, list[Any]] = defaultdict(list)
+        while missing := names - found.keys():
+            exists = [{"property": name, "op": "exists"} for name in sorted(missing)]
+            rows = await self._rows(query | {"where": {"or": exists[:_CONDITIONS_MAX]}})
+            if rows is None:
+                return None
+            for properties in (row["properties"] for row in rows if label or not row.get("labels")):
+                for name in missing & properties.keys():
+                    found[name].append(properties[name])
+            if missing.isdisjoint(found):
+                names = names - set(sorted(missing)[:_CONDITIONS_MAX])
+        return dict(found)
 
     async def count(self, kind: Kind) -> int | None:
         rows = await self._rows({"kind": "count", "of": kind})

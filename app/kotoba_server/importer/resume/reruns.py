@@ -99,9 +99,11 @@ class Reruns:
         self._inputs = inputs
         self._note = meter.note
         self._identities = [one.identity for one in inputs]
+        self._records: list[FileRecord | None] = []
+        self._may_overlap = False
 
-    async def before_import(self, *, again: bool, allow_duplicates: bool) -> None:
-        """Prepare the ledger for a transactional import. Raises CommandFailed or LedgerFailed."""
+    async def before_import(self, *, again: bool) -> None:
+        """Make the ledger forget what the graph has lost. Raises CommandFailed or LedgerFailed."""
         ledger = self._ledger
         if again and not ledger.is_resuming_again(self._graph_id, self._identities):
             ledger.begin_again(self._identities)
@@ -115,7 +117,14 @@ class Reruns:
         if not is_empty and not ledger.files.has_unfinished():
             records = await self._without_deleted(records)
         ledger.files.check_order(self._identities)
-        if not (is_empty or again or allow_duplicates):
+        self._records = records
+        self._may_overlap = not (is_empty or again)
+
+    async def admit(self, inputs: Sequence[Identified], *, allow_duplicates: bool) -> None:
+        """Check for duplicates, after :meth:`before_import`. ``inputs`` have their final types."""
+        ledger, records = self._ledger, self._records
+        self._inputs = inputs
+        if self._may_overlap and not allow_duplicates:
             for one, record in zip(self._inputs, records, strict=True):
                 await self._check_overlap(one, record)
         for one, record in zip(self._inputs, records, strict=True):

@@ -131,7 +131,7 @@ def test_delimited_edges_load_whatever_the_suffix(saved, name, content):
 
 @pytest.mark.parametrize("content", ['Staff\n\nid,n\n1,"a"\n2,b\n', "id n\n1 a\n2 b\n"])
 def test_delimited_nodes_load_whatever_the_suffix(saved, content):
-    assert properties(saved("a.dat", content)) == [{"id": "1", "n": "a"}, {"id": "2", "n": "b"}]
+    assert properties(saved("a.dat", content)) == [{"id": 1, "n": "a"}, {"id": 2, "n": "b"}]
 
 
 @pytest.mark.parametrize(

@@ -244,7 +244,7 @@ def test_an_unsupported_format_is_named(saved, content, what):
 
 @pytest.mark.parametrize("name", ["[no]", "<no>", "{no}", "PAR1", "ORC", "graph"])
 def test_a_csv_header_is_not_mistaken_for_another_format(saved, name):
-    assert properties(saved(f"{name},b\n1,2\n", "a.csv")) == [{name: "1", "b": "2"}]
+    assert properties(saved(f"{name},b\n1,2\n", "a.csv")) == [{name: 1, "b": 2}]
 
 
 def test_a_given_encoding_applies_to_an_array(tmp_path):

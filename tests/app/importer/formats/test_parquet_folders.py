@@ -59,5 +59,5 @@ def test_a_glob_may_be_in_any_component(tmp_path):
         (tmp_path / f"day{day}").mkdir()
         (tmp_path / f"day{day}/a.csv").write_text(f"n,m\n{day},x\n")
         (tmp_path / f"day{day}/_SUCCESS").touch()
-    assert [row["n"] for row in properties(tmp_path / "day*/*")] == ["9", "10"]
+    assert [row["n"] for row in properties(tmp_path / "day*/*")] == [9, 10]
     assert "no such file" in refusal(tmp_path / "week*/a.csv")

@@ -184,7 +184,7 @@ def test_a_truncated_workbook_is_refused(xlsx):
 
 def test_text_with_the_suffix_of_a_workbook_is_csv(tmp_path):
     (tmp_path / "a.xls").write_text("a,b\n1,2\n")
-    assert properties(tmp_path / "a.xls") == [{"a": "1", "b": "2"}]
+    assert properties(tmp_path / "a.xls") == [{"a": 1, "b": 2}]
 
 
 def record(kind, layout="", *values):

@@ -35,7 +35,9 @@ def read(source: Source, raw: Stream) -> Table:
     else:
         last, notes = text.line_count - source.options.skip_footer, []
     batches = _Body(source, layout, lines).batches(last)
-    table = Table(layout.header, batches, is_text=True, notes=[*text.notes, *layout.notes, *notes])
+    notes = [*text.notes, *layout.notes, *notes]
+    delimiter = layout.dialect.delimiter
+    table = Table(layout.header, batches, is_text=True, notes=notes, delimiter=delimiter)
     return apoc_csv.part_of(source, table) if apoc_csv.is_export(table.header) else table
 
 
