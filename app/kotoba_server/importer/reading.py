@@ -94,6 +94,8 @@ class Reading:
         chunk: list[Rows] = []
         room, full_at = rows_max, bytes_max
         for rows, ends in self._batches:
+            if rows and not ends:
+                _extend(chunk, rows)
             begin = 0
             while begin < len(ends):
                 end = min(begin + room, bisect_left(ends, full_at, begin) + 1, len(ends))

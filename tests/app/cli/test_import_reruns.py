@@ -13,7 +13,9 @@ from kotoba_client import Client
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.importer.formats.csv import delimited
 from kotoba_server.importer.ledger.chunks import Chunks
+from kotoba_server.importer.model.content import Batch
 from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -550,6 +552,16 @@ def test_a_primary_key_may_be_a_foreign_key(s):
 def test_a_wrong_foreign_key_is_refused(s, pattern, said):
     assert (s.load(f"{FILES} --foreign-key '{pattern}'"), s.counts()) == (2, (0, 0))
     assert said in s.said
+
+
+def test_a_listed_row_of_units_does_not_move_the_key_of_its_chunk(s, monkeypatch):
+    """0.9.0 skipped that row, and may have sent the chunk."""
+    write(goods="item,mass\n,kg\nsalt,2\nrice,3\n")
+    with monkeypatch.context() as patch:
+        patch.setattr(delimited._Body, "_left_out", lambda *_: Batch([], [0]))
+        assert interrupted(s, "--nodes Good=goods.csv", patch, after=0) == 1
+    assert (s.load("--nodes Good=goods.csv"), s.counts()) == (3, (2, 0))
+    assert "line 2: looks like a row of units" in s.said
 
 
 # Types

@@ -43,13 +43,9 @@ def read(folder, content, name="a.csv", **reading):
         ("Staff list\n\n" + CLEAN, "header in line 3"),
         ("Staff list,,\n,,\n" + CLEAN, "header in line 3"),
         ("Staff list,March 2024,draft\n" + CLEAN, "header in line 2"),
-        ("# by hand\n" + CLEAN.replace("p2", "# a, b, c\np2"), "begin with '# '"),
+        ("# by hand\n" + CLEAN.replace("p2", "# a, b\np2"), "begin with '#'"),
         (CLEAN.replace("p2", ",,\n  \n\nid,name,n:int\np2") + ",,\n", ""),
-        (CLEAN.replace("p1", ",,(kg)\np1"), "units in line 2"),
-        (CLEAN.replace("p1", "-,-,kg\np1"), "units in line 2"),
-        (CLEAN + "Total,,3\n,,\n", "footer 'Total,,3' in line 4"),
-        (CLEAN + "Total:,,\n", "footer"),
-        (CLEAN + "\nTotal,,\n", "footer"),
+        (CLEAN + "\nSource: our own survey\n", "footer"),
         (f"```csv\n{CLEAN}```\n", "footer"),
         (",id,name,n:int\n0,p1,Zoë,1\n1,p2,Ben,2\n", "numbers the rows"),
         ("'id','name','n:int'\n'p1','Zoë',1\n'p2','Ben',2\n", "single quotes"),
@@ -59,6 +55,30 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
     ((source, rows),) = planned(tmp_path, {"a.csv": content}, ["a.csv"])
     assert [(row.key[1], row.properties) for row in rows] == [(p["id"], p) for p in PEOPLE]
     assert note in "; ".join(source.notes)
+
+
+@pytest.mark.parametrize(
+    ("content", "line", "keeping"),
+    [
+        (CLEAN.replace("p1", ",,(kg)\np1"), 2, {"skip_lines": 0}),
+        ("Staff list\n\n" + CLEAN.replace("p1", "-,-,kg\np1"), 4, {"skip_lines": 2}),
+        (CLEAN + "Total,,3\n,,\n", 4, {"skip_footer": 0}),
+        (CLEAN + "Total:,,\n", 4, {"skip_footer": 0}),
+        (CLEAN + "\nTotal,,\n", 5, {"skip_footer": 0}),
+        (CLEAN + "source: web,,\n", 4, {"skip_footer": 0}),
+        (CLEAN.replace("p2", "#metoo,,\np2"), 3, {"comment": "none"}),
+        ("# by hand\n" + CLEAN.replace("p2", "# of beds,b,3\np2"), 4, {"comment": "none"}),
+    ],
+)
+def test_a_well_formed_row_that_looks_like_layout_is_listed(tmp_path, content, line, keeping):
+    rows = rows_of(tmp_path, {"a.csv": content}, ["a.csv"])
+    (failed,) = (row for row in rows if isinstance(row, BadRow))
+    assert [row.properties for row in rows if row is not failed] == PEOPLE
+    ((option, value),) = keeping.items()
+    assert failed.line == line
+    assert f"--{option.replace('_', '-')} {value} imports it" in failed.why
+    kept = read(tmp_path, content, columns=["n=n:string"], **keeping)
+    assert list(map(type, kept)) == [dict] * 3
 
 
 @pytest.mark.parametrize(
@@ -227,14 +247,21 @@ def test_a_short_row_may_begin_like_a_comment(tmp_path):
         ("#stop_a~stop_b", "oslo~lund"),
         ("#person~town", "Ada~Oslo"),
         ("#id~title", "a~b"),
+        ("#metoo~hashtag", "Ada~Oslo"),
     ],
 )
 def test_a_commented_header_is_no_row_below_a_given_one(tmp_path, above, row, delimiter):
     content = f"{above}\n{row}\n{row}\n".replace("~", delimiter)
     given = {"node_header": "x,y", "delimiter": delimiter, "infer_types": False}
-    ((source, rows),) = planned(tmp_path, {"a.txt": content}, ["a.txt"], **given)
-    assert [list(one.properties.values()) for one in rows] == [row.split("~")] * 2
-    assert any("--comment none" in note for note in source.notes)
+    found = read(tmp_path, content, "a.txt", **given)
+    assert [list(one.values()) for one in found[-2:]] == [row.split("~")] * 2
+    is_well_formed = not (delimiter == " " and above.startswith("# stop"))
+    assert found[:-2] == [above.strip().count("\n") + 1] * is_well_formed
+
+
+@pytest.mark.parametrize("above", ["#X,y", "# FromNodeId,ToNodeId", "# Nodes: 2\n# source,target"])
+def test_a_comment_that_only_names_the_columns_is_skipped(tmp_path, above):
+    assert read(tmp_path, f"{above}\n1,2\n", node_header="x,y") == [{"x": 1, "y": 2}]
 
 
 @pytest.mark.parametrize("first", ["#1,2", "#ff0000,7", "#python,often"])
@@ -273,10 +300,10 @@ def test_a_commented_header_moves_no_chunk_of_an_import_that_stored_it(tmp_path,
     assert last_lines() == last_lines(comment="none")
 
 
-def test_a_quoted_header_is_skipped_if_commented_and_otherwise_noted(tmp_path):
+def test_a_quoted_header_is_listed_if_commented_and_otherwise_noted(tmp_path):
     files = {"a.csv": '"#id","title"\n"stop","km"\n1,5\n'}
     ((source, rows),) = planned(tmp_path, files, ["a.csv"], node_header="x,y")
-    assert [row.line for row in rows] == [2, 3]
+    assert [type(row) for row in rows] == [BadRow, NodeRow, NodeRow]
     assert "line 2 is a row; if it is a header, add --skip-lines 2" in source.notes
 
 

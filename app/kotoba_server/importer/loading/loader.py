@@ -28,7 +28,7 @@ from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.importer.ledger import Counts, FileProgress, Ledger, RowError
 from kotoba_server.importer.loading.create_operations import Creations
-from kotoba_server.importer.model.rows import ColumnBatch, Key, NodeRow, Row, Rows
+from kotoba_server.importer.model.rows import BadRow, ColumnBatch, Key, NodeRow, Row, Rows
 from kotoba_server.importer.planning.derived import Identified, Input, chunks_of, file_of
 
 __all__ = [
@@ -339,8 +339,7 @@ class Loader:
 
     async def _in_batches(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
         work = self._work(file, chunk)
-        first = next(chain.from_iterable(rows[:1] for rows in chunk))
-        results = await self._results(work, key, first.line)
+        results = await self._results(work, key, _first_line(chunk))
         nodes: list[tuple[Key, bytes]] = []
         created = changed = 0
         for line, name, result in zip(work.lines, work.keys, results, strict=True):
@@ -423,6 +422,14 @@ def _require_unchanged(one: Identified) -> None:
     file = file_of(one.input)
     if file.stamp != one.stamp:
         raise CommandFailed(f"{file.path} was changed while it was being imported")
+
+
+def _first_line(chunk: list[Rows]) -> int:
+    """Return the line that is part of the chunk's Idempotency-Key."""
+    rows = chain.from_iterable(
+        some[:1] if isinstance(some, ColumnBatch) else some for some in chunk
+    )
+    return next((row.line for row in rows if not (isinstance(row, BadRow) and row.is_layout)), 0)
 
 
 def _line_at(rows: Rows, index: int) -> int:

@@ -17,7 +17,7 @@ class Batch(NamedTuple):
     """Finished rows, and the end of each.
 
     Without rows, it stands for a blank row or a comment. That counts toward the size of a chunk, so
-    that chunks do not depend on which rows are skipped.
+    that chunks do not depend on which rows are skipped. Rows without ends do not count.
     """
 
     rows: Rows

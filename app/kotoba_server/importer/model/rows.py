@@ -36,6 +36,9 @@ class BadRow(msgspec.Struct, frozen=True):
     why: str
     key: Key | None = None
     """The node's name, if that much of the row is readable."""
+    is_layout: bool = False
+    """True if it is well-formed, but seems to be a comment, units or a footer. It is listed in case
+    it is data, and changes no request of its chunk."""
 
 
 Row = NodeRow | EdgeRow | BadRow

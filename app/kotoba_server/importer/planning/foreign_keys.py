@@ -62,7 +62,7 @@ class ForeignKey(Derived):
     def _edge(self, node: Row, *, has_failed: bool) -> Row | None:
         no_node = BadRow(node.line, f"no {self.what} edge, because the row's node failed")
         if not isinstance(node, NodeRow):
-            return no_node
+            return None if isinstance(node, BadRow) and node.is_layout else no_node
         is_own_id = self.read is self.origin and node.key is not None
         value = node.key[1] if is_own_id and node.key else node.properties.get(self._column)
         if isinstance(value, (list, dict, bool)):

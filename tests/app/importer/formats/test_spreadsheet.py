@@ -2,12 +2,14 @@
 
 import struct
 import zipfile
+from contextlib import closing
 
 import pytest
 
 from kotoba_server.importer.formats.sheets import scan as sheet_scan
 from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.inputs import sources_of
+from kotoba_server.importer.reading import Reading
 from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION, DAY, KANJI_DAY = 1, 2, 3, 4, 5
@@ -107,12 +109,14 @@ def test_a_row_of_group_names_is_not_the_header(xlsx):
     ]
 
 
-def test_rows_of_units_and_totals_are_skipped(xlsx):
+def test_rows_of_units_and_totals_are_listed(xlsx):
     path = xlsx(A=[["item", "mass"], [None, "kg"], ["salt", 2], ["Total", 2]])
+    units, row, totals = properties(path)
+    assert ("units" in units, row, "totals" in totals) == (True, {"item": "salt", "mass": 2}, True)
     (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[]))
-    assert "units in row 2" in " ".join(source.notes)
-    assert "totals in row 4" in " ".join(source.notes)
-    assert properties(path) == [{"item": "salt", "mass": 2}]
+    with closing(Reading(source)) as reading:  # They move no chunk.
+        chunks = [[row.line for rows in one for row in rows] for one in reading.chunks(1, 99)]
+    assert chunks == [[2, 3], [4]]
     kept = {"skip_lines": 0, "skip_footer": 0}
     (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[], **kept))
     assert "column 'mass' mixes text" in " ".join(source.notes)
@@ -127,11 +131,11 @@ def test_unclear_totals_are_refused_and_subtotals_fail(xlsx):
 
 
 def test_dates_in_text_cells_are_pointed_out(xlsx):
-    path = xlsx(A=[["zip", "born"], [None, "-"], ["01234", "14.03.1985"]])
+    path = xlsx(A=[["zip", "born"], ["01234", "14.03.1985"], [None, "-"]])
     (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[]))
     assert source.hints == ("born is stored as text; --map 'born=born:date' converts it",)
     found = properties(path, columns=["born=born:date"])
-    assert found == [{"zip": "01234", "born": tagged("date", "1985-03-14")}]
+    assert found == [{"zip": "01234", "born": tagged("date", "1985-03-14")}, {}]
 
 
 def test_a_missing_header_must_be_given(xlsx):

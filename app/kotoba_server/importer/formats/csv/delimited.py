@@ -3,16 +3,17 @@
 A block of lines is parsed at once if each is an ordinary row, and otherwise record by record.
 """
 
+import csv
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import groupby
+from itertools import chain, groupby
 from typing import Final, NamedTuple
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
 from kotoba_server.importer.formats.csv import apoc_csv
-from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, is_subtotal, last_row_line
-from kotoba_server.importer.formats.csv.headings import filled
+from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, Footer, footer_of, is_subtotal
+from kotoba_server.importer.formats.csv.headings import filled, may_be_row
 from kotoba_server.importer.formats.csv.layout import Layout, layout_of
 from kotoba_server.importer.formats.csv.records import Record, RecordReader, rejoined
 from kotoba_server.importer.formats.text_files import TextFile, TextLines, text_file
@@ -31,11 +32,13 @@ def read(source: Source, raw: Stream) -> Table:
     lines = text.lines(raw)
     layout = _layout(source, lines)
     if source.options.skip_footer is None:
-        last, notes = last_row_line(text, layout, partial(_cells_until, source, text, layout))
+        rows_until = partial(_cells_until, source, text, layout)
+        footer = footer_of(text, layout, rows_until, pads=source.options.pad_short_rows)
     else:
-        last, notes = text.line_count - source.options.skip_footer, []
-    batches = _Body(source, layout, lines).batches(last)
-    notes = [*text.notes, *layout.notes, *notes]
+        footer = Footer(text.line_count - source.options.skip_footer)
+    doubts = (Batch([row], []) for row in footer.doubts)
+    batches = chain(_Body(source, layout, lines).batches(footer.after_line), doubts)
+    notes = [*text.notes, *layout.notes, *footer.notes]
     delimiter = layout.dialect.delimiter
     table = Table(layout.header, batches, is_text=True, notes=notes, delimiter=delimiter)
     return apoc_csv.part_of(source, table) if apoc_csv.is_export(table.header) else table
@@ -94,7 +97,7 @@ class _Body:
             lines.take()
         for _ in range(self._layout.skipped_count):
             if (record := self._records.read()) is not None and record.text.strip("\r\n"):
-                yield Batch([], [lines.offset])
+                yield self._left_out(record.line, self._layout.doubts.get(record.line))
         while lines.number < last and (ahead := lines.ahead()):
             first, until = lines.number + 1, lines.number + len(ahead)
             if until <= last and self._records.is_settled and (columns := self._by_columns(ahead)):
@@ -128,12 +131,33 @@ class _Body:
         lines, comment = self._lines, self._layout.comment
         while lines.number < until:
             if comment and lines.ahead() and lines.ahead()[0].startswith(comment):
-                lines.take()
-                yield Batch([], [lines.offset])
+                why = self._doubt_of_comment(lines.take())
+                yield self._left_out(lines.number, why)
             elif (record := self._records.read()) is None:
                 return
             elif record.text.strip("\r\n"):
                 yield self._checked(record)
+
+    def _left_out(self, line: int, doubt: str | None) -> Batch:
+        return Batch([BadRow(line, doubt, is_layout=True)] if doubt else [], [self._lines.offset])
+
+    def _doubt_of_comment(self, text: str) -> str | None:
+        """Return why a detected comment fails instead of being skipped, if it may be a row."""
+        layout = self._layout
+        if self._options.comment is not None:
+            return None
+        try:
+            fields = next(layout.dialect.parse([text]))
+        except csv.Error:
+            return None
+        if self._options.pad_short_rows and not text.startswith("# "):
+            fields += [""] * (self._width - len(fields))
+        if not may_be_row(fields, layout.header, layout.dialect.delimiter):
+            return None
+        return (
+            f"looks like a comment; --comment {layout.comment!r} leaves it out, and --comment none "
+            "imports it"
+        )
 
     def _checked(self, record: Record) -> _Row | Batch:
         fields, end = record.fields, self._lines.offset

@@ -4,7 +4,7 @@ import csv
 import math
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from cluster_core.files.errors import Unreadable
 from kotoba_server.importer.formats.csv.headings import filled
@@ -12,8 +12,9 @@ from kotoba_server.importer.formats.csv.layout import Layout
 from kotoba_server.importer.formats.text_files import TextFile
 from kotoba_server.importer.model.content import Cells
 from kotoba_server.importer.model.notations import number_readings
+from kotoba_server.importer.model.rows import BadRow
 
-__all__ = ["TOTAL_LABELS", "is_subtotal", "last_row_line"]
+__all__ = ["TOTAL_LABELS", "Footer", "footer_of", "is_subtotal"]
 
 _WORDS: Final = (
     *("total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "gesamtergebnis"),
@@ -29,6 +30,13 @@ _REMARK: Final = re.compile(
     r"(?i)```|\(\d+ rows?( affected)?\)|(source|notes?|total): .*"
     r"|(exported|generated) (on|by|at) .*|grand total|subtotal"
 )
+
+
+class Footer(NamedTuple):
+    after_line: int
+    notes: Sequence[str] = ()
+    doubts: Sequence[BadRow] = ()
+    """Its lines that fit the header. They fail instead of being skipped, since they may be data."""
 
 
 def is_subtotal(fields: Sequence[str]) -> bool:
@@ -50,11 +58,11 @@ def _label_and_numbers(fields: Sequence[str]) -> tuple[str | None, dict[int, lis
     return label, numbers
 
 
-def last_row_line(
-    text: TextFile, layout: Layout, rows_until: Callable[[int], Iterable[Cells]]
-) -> tuple[int, list[str]]:
-    """Return the last line before the footer, and notes. Raises Unreadable if that is unclear."""
-    last, notes = text.line_count, list[str]()
+def footer_of(
+    text: TextFile, layout: Layout, rows_until: Callable[[int], Iterable[Cells]], *, pads: bool
+) -> Footer:
+    """Raises Unreadable if it is unclear. With ``pads``, a short row fits the header too."""
+    last, notes, lines = text.line_count, list[str](), list[int]()
     tail = _tail(text, layout)
     for index in reversed(range(len(tail))):
         line, fields = text.line_count - (len(tail) - 1 - index), tail[index]
@@ -74,10 +82,17 @@ def last_row_line(
                 count = text.line_count - line + 1
                 notes.append(f"kept {first!r} in line {line} as a row (--skip-footer {count})")
             break
-        shown = layout.dialect.delimiter.join(fields)[:40]
-        notes.append(f"skipped the footer {shown!r} in line {line} (--skip-footer 0)")
+        if first != "```" and (pads or len(fields) >= filled(layout.header)):
+            lines.append(line)
+        else:
+            shown = layout.dialect.delimiter.join(fields)[:40]
+            notes.append(f"skipped the footer {shown!r} in line {line} (--skip-footer 0)")
         last = line - 1
-    return last, notes[::-1]
+    why = (
+        f"looks like totals or a remark; --skip-footer {text.line_count - last} leaves it out, and "
+        "--skip-footer 0 imports it"
+    )
+    return Footer(last, notes[::-1], [BadRow(line, why, is_layout=True) for line in lines[::-1]])
 
 
 def _tail(text: TextFile, layout: Layout) -> list[list[str]]:

@@ -18,6 +18,7 @@ __all__ = [
     "is_surely_header",
     "is_units_row",
     "looks_like_data",
+    "may_be_row",
     "names_numbers",
     "title_count",
 ]
@@ -155,6 +156,20 @@ def is_commented_header(record: Record, below: Sequence[Record], given: Sequence
         return names == list(given)
     is_known = has_known_name(names) or not set(names).isdisjoint(given)
     return is_known or _differs_from_rows(names, columns)
+
+
+def may_be_row(fields: Sequence[str], header: Sequence[str], delimiter: str) -> bool:
+    """Test whether a supposed comment fits the header, and does not merely name the columns."""
+    if not filled(header) <= len(fields) <= len(header):
+        return False
+    mark = COMMENT_MARK.match(fields[0])
+    names = [field.strip() for field in (fields[0][mark.end() if mark else 0 :], *fields[1:])]
+    if not names[0] and (delimiter == " " or not filled(names)):
+        return False
+    return not all(
+        name.casefold() == given.strip().casefold() or (len(names) > 1 and has_known_name([name]))
+        for name, given in zip(names, header, strict=False)
+    )
 
 
 def names_numbers(record: Record, below: Sequence[Record]) -> bool:

@@ -6,7 +6,7 @@ Each finding that departs from plain CSV yields a note, and an option overrides 
 import io
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 from statistics import median_low
@@ -22,6 +22,7 @@ from kotoba_server.importer.formats.csv.headings import (
     is_surely_header,
     is_units_row,
     looks_like_data,
+    may_be_row,
     names_numbers,
     title_count,
 )
@@ -57,6 +58,8 @@ class Layout:
     skipped_count: int
     """The number of first records that are a commented header, or give the units of the columns.
     They count in the size of a chunk."""
+    doubts: Mapping[int, str]
+    """By line, why such a record fails instead of being skipped: it may be data."""
     comment: str
     trims: bool
     rejoins: bool
@@ -96,18 +99,27 @@ def layout_of(source: Source, head: Sequence[str]) -> Layout:
     rows = _records("".join(head[before:]), dialect, before, len(header))
     _check_quotes(rows, notes)
     comment = _comment(source, [*head[skipped:before][:-1]], rows, len(header), notes)
-    count = 0
+    count, doubts = 0, dict[int, str]()
     if source.header is not None and options.skip_lines is None and options.comment is None:
         count = _commented_count(rows, header, comment, notes)
+        for one in (one for one in rows[:count] if may_be_row(one.fields, header, delimiter)):
+            doubts[one.line] = (
+                f"looks like a commented header; --skip-lines {rows[count - 1].line} leaves it "
+                "out, and --comment none imports it"
+            )
+        if count and not doubts:
+            notes.append(f"skipped the comment in line {rows[count - 1].line} (--comment none)")
         rows = rows[count:]
     has_units = options.skip_lines is None and bool(rows) and is_units_row(rows[0].fields, rows[1:])
     if has_units:
-        notes.append(f"skipped the units in line {rows[0].line} (--skip-lines keeps them)")
+        above = before if top is None else top.line - 1
+        doubts[rows[0].line] = f"looks like a row of units; --skip-lines {above} imports it"
     return Layout(
         dialect,
         _padded(header, rows),
         before,
         count + has_units,
+        doubts,
         comment,
         trims,
         _rejoins(source, dialect, rows, len(header), notes),
@@ -413,8 +425,6 @@ def _commented_count(
                 )
             break
         count = place + 1
-    if count:
-        notes.append(f"skipped the comment in line {rows[count - 1].line} (--comment none)")
     return count
 
 

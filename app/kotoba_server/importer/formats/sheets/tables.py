@@ -8,7 +8,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
-from itertools import accumulate, islice, takewhile
+from itertools import accumulate, chain, islice, takewhile
 from typing import Any, Final, NamedTuple
 
 from cluster_core.files.errors import Unreadable
@@ -22,6 +22,7 @@ from kotoba_server.importer.model.columns import BadValue, Column
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.headers import column_of, position_key
 from kotoba_server.importer.model.notations import NULL_MARKERS
+from kotoba_server.importer.model.rows import BadRow
 from kotoba_server.importer.model.sources import Source
 
 __all__ = ["SheetRow", "table_of"]
@@ -60,10 +61,11 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
         delimiter = source.delimiter if len(source.delimiter) == 1 else ","
         given = next(csv.reader([source.header], delimiter=delimiter))
         names, skipped = [""] * left + given, 0
+    above = []
     if source.options.skip_lines is None and _is_units_row(head[skipped:]):
-        notes.append(f"skipped the units in row {head[skipped].line} (--skip-lines 0 keeps them)")
+        above.append(_doubt(head[skipped].line, "a row of units; --skip-lines 0 imports it"))
         skipped += 1
-    last = _last_line(source, lambda: islice(rows(), skipped, None), notes)
+    last, below = _last_line(source, lambda: islice(rows(), skipped, None))
 
     def body() -> Iterator[SheetRow]:
         return takewhile(lambda row: row.line <= last, islice(rows(), skipped, None))
@@ -86,7 +88,12 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
             fields.append(_Field(place, name, column, found))
     notes += _warnings(fields)
     batches = _batches(fields, body(), fails_totals=source.options.skip_footer != 0)
-    return Table([field.name for field in fields], batches, notes=notes)
+    return Table([field.name for field in fields], chain(above, batches, below), notes=notes)
+
+
+def _doubt(line: int, what: str) -> Batch:
+    """Fail a row instead of skipping it, since it may be data."""
+    return Batch([BadRow(line, f"looks like {what}", is_layout=True)], [])
 
 
 def _warnings(fields: Sequence[_Field]) -> Iterator[str]:
@@ -126,18 +133,18 @@ def _totals_in(row: SheetRow) -> list[int]:
     return others if is_labelled and all(_is_number(row.cells[one]) for one in others) else []
 
 
-def _last_line(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list[str]) -> int:
-    """Return the last line before the footer. Raises Unreadable if that is unclear."""
+def _last_line(source: Source, rows: Callable[[], Iterator[SheetRow]]) -> tuple[int, list[Batch]]:
+    """Return the last line before the footer, and its totals. Raises Unreadable if unclear."""
     last = next(iter(deque(rows(), maxlen=1)), None)
     if last is None:
-        return 0
+        return 0, []
     if source.options.skip_footer is not None or not (places := _totals_in(last)):
-        return last.line - (source.options.skip_footer or 0)
+        return last.line - (source.options.skip_footer or 0), []
     for place in places:
         above = (row.cells[place] for row in rows() if row.line < last.line and not _totals_in(row))
         if math.isclose(sum(filter(_is_number, above)), last.cells[place], abs_tol=0.005):
-            notes.append(f"skipped the totals in row {last.line} (--skip-footer 0)")
-            return last.line - 1
+            what = "totals; --skip-footer 1 leaves it out, and --skip-footer 0 imports it"
+            return last.line - 1, [_doubt(last.line, what)]
     raise Unreadable(
         f"row {last.line} looks like a row of totals; give --skip-footer 1 to leave it out, or "
         "--skip-footer 0 to import it"
