@@ -59,6 +59,17 @@ def test_a_type_that_only_marks_an_edge_is_a_property(tmp_path):
     assert_read_alike(tmp_path, edge, {"type": "relation"})
 
 
+def test_a_more_specific_type_must_be_in_every_row(tmp_path):
+    table = "from,to,type,relation_type\na,b,RELATIONSHIP,R\n"
+    ((source, (row,)),) = planned(tmp_path, {"e.csv": table}, edges=["e.csv"])
+    assert (row.label, source.notes) == (
+        "R",
+        ("the type is in relation_type (--map 'type=:TYPE')",),
+    )
+    rows = rows_of(tmp_path, {"e.csv": table + "b,a,RELATIONSHIP,\n"}, edges=["e.csv"])
+    assert [row.label for row in rows] == ["RELATIONSHIP"] * 2
+
+
 def test_a_period_yields_to_other_ends(tmp_path):
     period = {"from": "2001", "to": "2005"}
     edge = {**period, "source_id": "a", "target_id": "b", "type": "R"}

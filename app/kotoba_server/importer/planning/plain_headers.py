@@ -429,7 +429,15 @@ def _find_type(file: _File) -> None:
         return
     columns = file.by_word
     values = {word: column.values for word, column in columns.items()}
-    if word := type_word(values, is_mixed=file.source.mixed is not None):
+    is_mixed = file.source.mixed is not None
+    word = type_word(values, is_mixed=is_mixed)
+    if word == "relationtype" and "type" in columns and not is_mixed:
+        kind, specific = columns["type"].field, columns[word].field
+        if all(cells_of(file.source, specific.key)):
+            file.notes.append(f"the type is in {specific.text} (--map '{kind.text}=:TYPE')")
+        else:
+            word = type_word({name: own for name, own in values.items() if name != word}) or word
+    if word:
         file.implied[columns[word].field.key] = Column("type")
 
 
