@@ -423,6 +423,24 @@ def test_the_column_that_holds_the_ends_is_named(s, header):
     assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben")]
 
 
+@pytest.mark.parametrize(
+    ("people", "more"), [("team,name", ""), ("id,name", ""), ("team,name", "Cy,Di\nEd,Flo\n")]
+)
+def test_missing_nodes_do_not_double_the_nodes_of_a_file(s, people, more):
+    write(people=f"{people}\nx,Ada\ny,Ben\n", knows=f"source,target\nAda,Ben\n{more}")
+    options = f"{FILES} --create-missing-nodes"
+    assert (s.load(options), s.counts()) == (2, (0, 0))
+    assert "--map 'people.csv:name=name:ID'" in s.said
+    assert s.load(f"{options} --map name=name:ID") == 0
+    assert s.rows("MATCH (a:Person)-->(b:Person) RETURN a.name, b.name") == [("Ada", "Ben")]
+
+
+def test_an_end_with_its_own_space_may_repeat_a_column_of_the_nodes(s):
+    write(people="id,mail\nx,a@b\ny,c@d\n", knows="source,target\nx,a@b\n")
+    assert s.load(f"{FILES} --create-missing-nodes --map 'target=:END_ID(Mail)'") == 0
+    assert s.rows("MATCH (:Person)-->(m:Mail) RETURN m.id") == [("a@b",)]
+
+
 def test_a_parquet_folder_is_imported_once(s):
     pq.write_to_dataset(pa.table({"id": [1, 2], "k": ["a", "b"]}), "parts", partition_cols=["k"])
     for _ in range(2):

@@ -15,6 +15,9 @@ __all__ = ["other_id_column"]
 _SCAN_ROWS: Final = 5_000
 _FILES_MAX: Final = 10
 """The node files that are sampled. A table may come in hundreds of parts."""
+_OTHER_NODES: Final = (
+    ". If they are other nodes, give that end its own ID space, as in --map 'COLUMN=:END_ID(Label)'"
+)
 
 
 def other_id_column(nodes: Sequence[Input], ends: Collection[Key]) -> str | None:
@@ -23,10 +26,11 @@ def other_id_column(nodes: Sequence[Input], ends: Collection[Key]) -> str | None
     Files are read to their end only if their first rows raise that suspicion.
     """
     files = [source for source in nodes if isinstance(source, Source)]
-    if len(files) < len(nodes):  # The missing nodes are created.
-        return None
+    creates_missing = len(files) < len(nodes)
     names, spaces = {name for _, name in ends}, {space for space, _ in ends}
     files = [source for source in files if source.id_space in (None, *spaces)]
+    if creates_missing and "" not in spaces:  # A space of their own declares other nodes.
+        files = [one for one in files if not spaces.isdisjoint((one.id_space, *one.labels))]
     suspects: list[tuple[Source, Field, list[Field]]] = []
     for source in files[:_FILES_MAX]:
         fields = sample_of(source).fields
@@ -39,7 +43,12 @@ def other_id_column(nodes: Sequence[Input], ends: Collection[Key]) -> str | None
         return None
     held = [names.intersection(map(str, cells_of(s, field.key))) for s, field, _ in suspects]
     best = max(held, key=len)
-    return _advice(*suspects[held.index(best)], min(best)) if 2 * len(best) > len(names) else None
+    source, field, ids = suspects[held.index(best)]
+    would_double = creates_missing and not ids and not all(map(str.isdecimal, best))
+    if 2 * len(best) <= len(names) and not would_double:
+        return None
+    advice = _advice(source, field, ids, min(best))
+    return advice + _OTHER_NODES * creates_missing
 
 
 def _role(source: Source, field: Field) -> str:

@@ -171,7 +171,7 @@ def _no_nodes(end: Key, spaces: set[str], has_files: bool) -> str:
             f"loaded them, or {create}"
         )
     if not spaces:
-        return f"{refers}, but no node file has an ID column. Add --map COLUMN=:ID, or {create}"
+        return f"{refers}, but no node file has an ID column. Add --map COLUMN=COLUMN:ID"
     known = ", ".join(f":ID({one})" if one else ":ID" for one in sorted(spaces))
     wanted = f"the ID space {space}" if space else "no ID space"
     return (
