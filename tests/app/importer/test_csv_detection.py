@@ -159,6 +159,12 @@ def test_a_header_file_applies_to_its_parts(tmp_path):
     assert [(row.key[1], row.properties["name"]) for row in found] == [("2", "Ben"), ("3", "Cy")]
 
 
+def test_a_header_file_is_refused_before_another_format(tmp_path):
+    files = {"h.csv": "id:ID,name\nkey,title\n", "p.jsonl": '{"key": 1, "title": "Ash"}\n'}
+    with pytest.raises(CommandFailed, match=r"p\.jsonl: its format is ndjson.*h\.csv"):
+        rows_of(tmp_path, files, ["h.csv,p.jsonl"])
+
+
 def test_an_apoc_export_has_nodes_and_edges(tmp_path):
     content = (
         '"_id","_labels","n","_start","_end","_type","n"\n"0",":A:B","x",,,,\n,,,"0","0","R","y"\n'

@@ -32,6 +32,7 @@ from kotoba_server.importer.reading import content_of, holds_both
 __all__ = ["sources_of"]
 
 _SCRIPT_SUFFIXES: Final = (".cypher", ".cql", ".cyp")
+_TAKE_A_HEADER: Final = ("csv", "spreadsheet")
 _BOLT_URL: Final = re.compile(r"\b(neo4j|bolt)(\+s|\+ssc)?://")
 """Never quoted in a message, because it may contain a password."""
 
@@ -121,6 +122,11 @@ def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
     first, *others = group
     if not others or first.format != "csv" or first.header is not None:
         return group
+    if other := next((one for one in others if one.format not in _TAKE_A_HEADER), None):
+        raise BadSource(
+            f"{other.path}: its format is {other.format}, so the CSV header of {first.path} cannot "
+            f"apply to it. Rename its columns with --map, and give it its own --{first.kind}"
+        )
     with content_of(first) as table:
         assert isinstance(table, Table)
         header = io.StringIO()
