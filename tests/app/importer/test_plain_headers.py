@@ -179,3 +179,8 @@ def test_two_kinds_of_node_do_not_share_ids(tmp_path, start, nodes, labels, spac
 def test_the_refusal_of_unknown_ends_names_every_remedy(tmp_path):
     with pytest.raises(BadSource, match=r":START_ID\(User\).*--edge-header source,type,target"):
         rows_of(tmp_path, {"e.tsv": "ada\tknows\tben\nben\tlikes\tcy\n"}, [], ["e.tsv"])
+
+
+def test_the_refusal_of_unknown_ends_lists_the_columns(tmp_path):
+    with pytest.raises(BadSource, match="its columns are sender, receiver\\. Say which"):
+        rows_of(tmp_path, {"e.csv": "sender,receiver\nAda,Ben\n"}, edges=["R=e.csv"])

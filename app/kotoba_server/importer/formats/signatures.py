@@ -63,6 +63,12 @@ DUMP_STEPS: Final = (
 _DUMP: Final = f"a database dump; if it is Neo4j's, {DUMP_STEPS}; export other databases as CSV"
 _PACKED_DUMP: Final = re.compile(rb"\x28\xb5\x2f\xfd|(?s:.{257})ustar")
 """Before version 5, a Neo4j dump was a compressed tar file without a signature of its own."""
+_BY_NETWORKX: Final = (
+    "{}; load it from Python with db.load_graph(networkx.read_{}(FILE)), or convert it to GraphML"
+)
+_GEXF: Final = _BY_NETWORKX.format("GEXF", "gexf")
+_GML: Final = _BY_NETWORKX.format("GML", "gml")
+_PAJEK: Final = _BY_NETWORKX.format("a Pajek file", "pajek")
 _UNSUPPORTED: Final = (
     (rb"%PDF-\d", "a PDF document"),
     (rb"SQLite format 3\0", "an SQLite database; export its tables as CSV"),
@@ -83,27 +89,28 @@ _UNSUPPORTED: Final = (
     (rb"(?s)PK\x03\x04.*word/document\.xml", "a Word document"),
     (rb"(?s)PK\x03\x04.*Index/Document\.iwa", "a Numbers document; export it as xlsx or CSV"),
     (rb"version https://git-lfs\.", "a Git LFS pointer; fetch the file with git lfs pull"),
-    (rb"(Creator [^\n]*\n)?graph\s*\[\s", "GML; convert it to GraphML"),
+    (rb"(Creator [^\n]*\n)?graph\s*\[\s", _GML),
     (rb"(strict )?(di)?graph [^\n,;]*\{\s", "a Graphviz file; convert it to GraphML"),
-    (rb"\*[Vv]ertices +\d", "a Pajek file; convert it to GraphML"),
+    (rb"\*[Vv]ertices +\d", _PAJEK),
     (rb":begin\s|CREATE \(\w*[:)]", "a Cypher script; run it with kotoba cypher"),
 )
 _UNSUPPORTED_XML: Final = {
     "html": "an HTML page; download or save the data itself",
-    "gexf": "GEXF; export the graph as GraphML",
+    "gexf": _GEXF,
     "workbook": "an XML spreadsheet; save it as xlsx",
     "rdf": "RDF/XML; convert it to CSV",
 }
 _HINTS: Final = (
     # Suffixes, a pattern for the first line that is no comment, and the format.
-    (".gexf .gephi", "", "GEXF or a Gephi project; export the graph as GraphML"),
-    (".gml", r"graph\s*(\[|$)|Creator\s+\"", "GML; convert it to GraphML"),
+    (".gexf", "", _GEXF),
+    (".gephi", "", "a Gephi project; export the graph as GraphML"),
+    (".gml", r"graph\s*(\[|$)|Creator\s+\"", _GML),
     (
         ".dot .gv",
         r"(?i)(strict\s+)?(di)?graph\b[^,;]*\{|digraph\b",
         "a Graphviz file; convert it to GraphML",
     ),
-    (".paj .pajek", r"(?i)\*(vertices|network)\b", "a Pajek file; convert it to GraphML"),
+    (".paj .pajek", r"(?i)\*(vertices|network)\b", _PAJEK),
     (".xgmml", "", "XGMML; export the network as GraphML"),
     (".gdf", r"(?i)nodedef>", "GDF; convert it to GraphML"),
     (".dl", r"(?i)dl[\s,]+n\s*=|dl$", "a UCINET file; convert it to GraphML"),

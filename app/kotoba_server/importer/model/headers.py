@@ -31,7 +31,7 @@ def columns_of(source: Source, table: Table) -> list[Column]:
             replace(one, kind="string") if one.name is not None and one.kind is None else one
             for one in columns
         ]
-    _check_columns(source, columns)
+    _check_columns(source, table.header, columns)
     return columns
 
 
@@ -98,15 +98,20 @@ HEADER_OF: Final[dict[Role, str]] = {
     "end": ":END_ID",
     "type": ":TYPE",
 }
-_HOW_TO_MAP: Final = (
-    "; name the ends source and target, or map them and the nodes' id, for example "
-    "--map buyer=:START_ID --map item=:END_ID --map name=name:ID. If the ends are two kinds "
-    "of node whose ids overlap, add their labels, as in --map 'buyer=:START_ID(User)'. If the "
-    "first line is data, name the columns, as in --edge-header source,type,target"
-)
+_NAMES_SHOWN: Final = 12
 
 
-def _check_columns(source: Source, columns: Sequence[Column]) -> None:
+def _how_to_map(header: Sequence[str]) -> str:
+    names = ", ".join(text.strip()[:40] for text in header[:_NAMES_SHOWN])
+    return (
+        f"; its columns are {names}{', …' * (len(header) > _NAMES_SHOWN)}. Say which are the ends, "
+        "with --map COLUMN=:START_ID --map COLUMN=:END_ID. If they are two kinds of node whose ids "
+        "overlap, add their labels, as in --map 'COLUMN=:START_ID(User)'. If the first line is "
+        "data, name the columns, as in --edge-header source,type,target"
+    )
+
+
+def _check_columns(source: Source, header: Sequence[str], columns: Sequence[Column]) -> None:
     roles = [column.role for column in columns]
     for role, name in HEADER_OF.items():
         if role in roles and role not in _BELONGS[source.kind]:
@@ -117,7 +122,7 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
             raise BadSource(f"{source.path}: the {name} columns have different ID spaces")
     if source.kind == "edges":
         missing = [HEADER_OF[role] for role in ("start", "end") if role not in roles]
-        advice = _HOW_TO_MAP if missing else ""
+        advice = _how_to_map(header) if missing else ""
         if "type" not in roles and not source.labels:
             missing.append(":TYPE (or --edges LABEL=FILE)")
         if missing:

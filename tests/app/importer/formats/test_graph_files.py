@@ -137,9 +137,11 @@ def test_delimited_nodes_load_whatever_the_suffix(saved, content):
 @pytest.mark.parametrize(
     ("name", "content", "said"),
     [
-        ("a.txt", "# by igraph\ngraph\n[\n", "GML"),
+        ("a.txt", "# by igraph\ngraph\n[\n", "db.load_graph(networkx.read_gml("),
+        ("a.xml", "<gexf></gexf>", "networkx.read_gexf("),
+        ("a.txt", '"id" "name"\n"p1" "Ada King"\n"p2" "Ben"\n', "add --delimiter ' '"),
         ("a.txt", "// roads\ndigraph{a->b}\n", "Graphviz"),
-        ("a.net", "% roads\n*Network roads\n", "Pajek"),
+        ("a.net", "% roads\n*Network roads\n", "networkx.read_pajek("),
         ("a.txt", "@prefix ex: <urn:x> .\n", "Turtle"),
         ("a.txt", "<urn:a> <urn:b> <urn:c> .\n", "N-Triples"),
         ("a.txt", "nodedef>name,label\na,b\n", "GDF"),

@@ -337,7 +337,11 @@ def _header(
     titles = 0 if is_told else title_count(records)
     top, rows = records[titles], records[titles + 1 :]
     if top.why:
-        raise Unreadable(f"the header in line {top.line}: {top.why}; see --quote and --delimiter")
+        spaced = _records(top.text, replace(dialect, delimiter=" "))[0]
+        advice = "see --quote and --delimiter"
+        if not spaced.why and filled(spaced.fields) > 1:
+            advice = "if spaces separate its columns, add --delimiter ' '"
+        raise Unreadable(f"the header in line {top.line}: {top.why}; {advice}")
     header = top.fields
     is_mapped = any(name.strip() in source.columns for name in header)
     if not is_told and not is_mapped and looks_like_data(header, rows):
