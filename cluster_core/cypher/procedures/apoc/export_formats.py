@@ -89,7 +89,7 @@ class CsvFormat(TableFormat):
             raise argument_error("`quotes` takes 'always', 'ifNeeded' or 'none'")
         self._quotes_all = quotes in ("always", True)
         self._keeps_nulls = flag_option(config, "differentiateNulls", False)
-        self._escapes = flag_option(config, "escapeFormulas", True)
+        self._escapes = flag_option(config, "escapeFormulas", False)
         self._is_graph = False
         """``kotoba import`` reads a graph back, so its escapes must be reversible."""
         self._keys: tuple[list[str], list[str]] = [], []

@@ -1,5 +1,7 @@
 """Tests that the CSV of ``apoc.export`` reads back."""
 
+import pytest
+
 from cluster_core.common.config import ClusterConfig
 from tests.app.importer.formats.reading import properties
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -8,12 +10,15 @@ from tests.cluster_core.single_node import single_node
 TEXTS = ["+1 555", "@bob", "=A1", "'=A1", "''-", "'tis", " -x", "\tx", "\nx", 'a\\"b', "C:\\"]
 
 
-async def test_text_that_was_protected_from_spreadsheets_reads_back(tmp_path):
+@pytest.mark.parametrize("config", [{}, {"escapeFormulas": True}])
+async def test_text_that_looks_like_a_formula_reads_back(tmp_path, config):
     values = {f"@{place}": text for place, text in enumerate(TEXTS)}
     async with single_node(ClusterConfig(partition_count=1)) as server:
         await rows_of(server, "CREATE (a)-[r:R]->(a) SET a = $values, r = $values", values=values)
-        call = "CALL apoc.export.csv.all(null, {stream: true}) YIELD data RETURN data"
-        (path := tmp_path / "all.csv").write_text(await value_of(server, call))
+        call = "CALL apoc.export.csv.all(null, $config) YIELD data RETURN data"
+        (path := tmp_path / "all.csv").write_text(
+            await value_of(server, call, config={"stream": True, **config})
+        )
     assert properties(path) == [values, values]
 
 

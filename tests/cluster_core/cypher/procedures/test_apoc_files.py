@@ -121,16 +121,16 @@ async def test_bad_or_forbidden_json_is_refused(server, folder, content, argumen
         await rows_of(server, statement)
 
 
-async def test_csv_cells_stay_text_in_a_spreadsheet(server):
+async def test_csv_cells_are_protected_from_spreadsheets_on_request(server):
     query = "MATCH (s:Ship) RETURN s.name AS `+`, s.no, 'a;=1', [1], null"
     call = "CALL apoc.export.csv.query($query, null, $config) YIELD data RETURN data"
-    assert await value_of(server, call, query=query, config={"stream": True}) == (
+    config = {"stream": True, "escapeFormulas": True}
+    assert await value_of(server, call, query=query, config=config) == (
         '"\'+","s.no","\'a;=1\'","[1]","null"\n"\'=A1","-1","a;=1","[1]",""\n'
     )
-    data = await value_of(server, call, query=query, config={"stream": True, "quotes": "none"})
+    data = await value_of(server, call, query=query, config=config | {"quotes": "none"})
     assert data.splitlines()[1] == '\'=A1,-1,"a;=1",[1],'
-    config = {"stream": True, "escapeFormulas": False}
-    data = await value_of(server, call, query=query, config=config)
+    data = await value_of(server, call, query=query, config={"stream": True})
     assert data.splitlines()[1] == '"=A1","-1","a;=1","[1]",""'
 
 
@@ -140,7 +140,7 @@ async def test_a_graph_is_exported_as_csv(server):
     ((data, properties, source),) = await rows_of(server, call)
     header, *nodes, relationship = data.splitlines()
     assert header == "_id,_labels,name,no,_start,_end,_type,since"
-    assert set(nodes) == {f"{ship},:Ship,'=A1,-1,,,,", f"{pier},:Pier,,,,,,"}
+    assert set(nodes) == {f"{ship},:Ship,=A1,-1,,,,", f"{pier},:Pier,,,,,,"}
     assert relationship == f",,,,{ship},{pier},AT,2"
     assert (source, properties) == ("database: nodes(2), rels(1)", 3)
 

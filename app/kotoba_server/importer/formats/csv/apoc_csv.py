@@ -1,15 +1,16 @@
 """The CSV of Neo4j's ``apoc.export.csv``: the columns of nodes, then those of relationships.
 
-Kotoba's version of it puts an apostrophe before formulas, which is removed here. Neo4j's does not.
-Both have the same header, on which programs rely, so their ids tell them apart.
+Kotoba's version of it can put an apostrophe before formulas, which is removed here. Programs rely
+on the header, so it has no mark for that. Such a file has Kotoba's ids, and no bare formula.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 from itertools import chain, compress, islice
 from typing import Final
 
-from cluster_core.common.spreadsheets import unescaped
+from cluster_core.common.spreadsheets import is_formula, unescaped
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.sources import Source
 
@@ -24,6 +25,8 @@ _ROLES: Final = {
 }
 _OWN_ID: Final = re.compile(r"\d{12,}|b[a-z2-7]{50,}")
 """A hash or a CID. Neo4j counts its nodes from 0."""
+_NEGATIVE: Final = re.compile(r"-(\d[\d.]*(E-?\d+)?|Infinity)")
+"""A number is never escaped."""
 _HEAD_BATCHES: Final = 3
 
 
@@ -36,7 +39,7 @@ def is_export(header: Sequence[str]) -> bool:
     return names[:2] == ["_id", "_labels"] and _ROLES.keys() <= set(names)
 
 
-def part_of(source: Source, table: Table) -> Table:
+def part_of(source: Source, table: Table, reread: Callable[[], Iterable[Cells]]) -> Table:
     """Return the nodes or the relationships, according to ``source.kind``."""
     names = _names(table.header)
     start = names.index("_start")
@@ -48,14 +51,27 @@ def part_of(source: Source, table: Table) -> Table:
     batches = _batches(source, chain(head, rest), start, own)
     cells = (batch.columns for batch in head if isinstance(batch, Cells))
     if any(_OWN_ID.fullmatch(name) for columns in cells for name in (*columns[0], *columns[start])):
-        header, batches = list(map(unescaped, header)), map(_unescaped_batch, batches)
+        is_escaped = cache(lambda: not _has_bare_formula(table.header, reread()))
+        header = list(_restored(header, is_escaped))
+        batches = (_restored_batch(batch, is_escaped) for batch in batches)
     return Table(header[own], batches, is_text=True, notes=notes)
 
 
-def _unescaped_batch(batch: Cells | Batch) -> Cells | Batch:
+def _has_bare_formula(header: Sequence[str], batches: Iterable[Cells]) -> bool:
+    texts = chain(header, (text for batch in batches for cells in batch.columns for text in cells))
+    return any(is_formula(text) and not _NEGATIVE.fullmatch(text) for text in texts)
+
+
+def _restored(texts: Sequence[str], is_escaped: Callable[[], bool]) -> Sequence[str]:
+    """Ask ``is_escaped``, which reads the whole file, only if its answer matters."""
+    plain = list(map(unescaped, texts))
+    return plain if plain == list(texts) or is_escaped() else texts
+
+
+def _restored_batch(batch: Cells | Batch, is_escaped: Callable[[], bool]) -> Cells | Batch:
     if isinstance(batch, Batch):
         return batch
-    return Cells(batch.lines, [list(map(unescaped, cells)) for cells in batch.columns], batch.ends)
+    return batch._replace(columns=[_restored(cells, is_escaped) for cells in batch.columns])
 
 
 def _batches(

@@ -31,8 +31,8 @@ def read(source: Source, raw: Stream) -> Table:
     text = text_file(source)
     lines = text.lines(raw)
     layout = _layout(source, lines)
+    rows_until = partial(_cells_until, source, text, layout)
     if source.options.skip_footer is None:
-        rows_until = partial(_cells_until, source, text, layout)
         footer = footer_of(text, layout, rows_until, pads=source.options.pad_short_rows)
     else:
         footer = Footer(text.line_count - source.options.skip_footer)
@@ -41,7 +41,9 @@ def read(source: Source, raw: Stream) -> Table:
     notes = [*text.notes, *layout.notes, *footer.notes]
     delimiter = layout.dialect.delimiter
     table = Table(layout.header, batches, is_text=True, notes=notes, delimiter=delimiter)
-    return apoc_csv.part_of(source, table) if apoc_csv.is_export(table.header) else table
+    if not apoc_csv.is_export(table.header):
+        return table
+    return apoc_csv.part_of(source, table, partial(rows_until, footer.after_line))
 
 
 def holds_both(source: Source, raw: Stream) -> bool:
