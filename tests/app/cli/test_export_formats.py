@@ -19,6 +19,7 @@ from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from tests.app.cli.export_graphs import NAMES, VALUES
+from tests.app.importer.formats.reading import properties
 from tests.fuzz.runs import serving
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
@@ -123,6 +124,24 @@ async def test_formulas_stay_text_and_negative_numbers_stay_numbers(address, cap
     rows = list(csv.reader(out.splitlines()))
     assert rows == [["'@a", "b", "c", "d"], ["'=1+1", "-1", "-1.5", "' +x"]]
     assert "3 fields got a leading apostrophe" in err
+
+
+@pytest.mark.parametrize("suffix", ["csv", "tsv"])
+async def test_a_saved_result_is_protected_and_imports_unchanged(address, tmp_path, suffix):
+    rows = [
+        {"name": "Ada", "@phone": "+47 555", "zip": "75001", "age": -3, "size": 1.5},
+        {"name": "'tis", "@phone": "'=A1", "zip": "NA", "age": 9, "size": 2.25},
+    ]
+    maps = ", ".join("{" + ", ".join(f"`{k}`: {v!r}" for k, v in row.items()) + "}" for row in rows)
+    columns = ", ".join(f"row.`{name}` AS `{name}`" for name in rows[0])
+    path = tmp_path / f"rows.{suffix}"
+    statement = f"UNWIND [{maps}] AS row RETURN {columns}"
+    assert await kotoba(address, "cypher", statement, f"--output={path}") == 0
+    assert path.read_text().replace("\t", ",").splitlines()[:2] == [
+        "name,'@phone:escaped,zip:escaped,age,size",
+        "Ada,'+47 555,75001,-3,1.5",
+    ]
+    assert properties(path) == rows
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Any, Final, Literal
 
+from cluster_core.common.spreadsheets import unescaped
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_any_cid
 from cluster_core.graph.model.spatial import Point, system_named
@@ -171,7 +172,7 @@ def parse_column(text: str) -> Column:
             name = read_json(name)
         except BadJson as error:
             raise BadColumn(f"{text!r}: {error}") from None
-    return Column("property", name, kind, is_list)
+    return Column("property", unescaped(name) if kind == "escaped" else name, kind, is_list)
 
 
 def _with_options(column: Column, text: str, options: str) -> Column:
