@@ -23,7 +23,7 @@ from cluster_core.errors import InvalidRequest, KotobaError
 from kotoba_server.gateway.access import Access, Caller
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.access.caller import UsedPrivileges
-from kotoba_server.gateway.access.roles import ACCESS, authorize
+from kotoba_server.gateway.access.roles import ACCESS, authorize, require_default_home
 from kotoba_server.gateway.databases import has_graph
 from kotoba_server.gateway.ports import CypherDatabase, Database
 from kotoba_server.gateway.problems import ClientGone
@@ -67,13 +67,15 @@ class Dialect(NamedTuple):
     """Each request restarts the default timeout of its transaction."""
     abridges_metadata: bool = False
     """Metadata may be large, and outlive the memory budget of its request."""
+    ignores_home: bool = False
+    """A request that names no database is for ``neo4j``, whatever its user's home database."""
     interruption: Callable[[], Exception] = ClientGone
     """The error of a statement that its client has cancelled."""
 
 
 BOLT: Final = Dialect(follows_use=True, interruption=lambda: Interrupted(_CANCELLED))
 NEO4J_HTTP: Final = Dialect(begin_needs_access=True, has_idle_timeout=True, abridges_metadata=True)
-V1: Final = Dialect(integer_ids=False)
+V1: Final = Dialect(integer_ids=False, ignores_home=True)
 
 
 @dataclass(slots=True)
@@ -87,6 +89,8 @@ class Transaction:
     may_move: bool
     targets: dict[str, str]
     """The aliases that it has resolved. It keeps their targets, even if they are switched."""
+    names_database: bool
+    """True if the path of its first HTTP request had the database."""
     used: UsedPrivileges = frozenset()
 
 
@@ -177,7 +181,7 @@ class CypherExecutor:
         handle.is_implicit = options.is_implicit
         targets = {} if caller.alias is None else {caller.alias: caller.database}
         self.transaction = Transaction(
-            handle, client, options, database, dialect.follows_use, targets
+            handle, client, options, database, dialect.follows_use, targets, caller.names_database
         )
         return self.transaction
 
@@ -241,6 +245,8 @@ class CypherExecutor:
         database = statement.requirements.database_in(caller.database)
         writes = program.access != "read"
         with self._access.authorizing_statement(caller, statement, database):
+            if self.dialect.ignores_home and caller.principal.home is not None:
+                self._require_unambiguous_database(statement)
             if writes and options.read_only:
                 raise WriteInReadMode(
                     f"Writing in read access mode not allowed: {options.write_advice}"
@@ -271,6 +277,11 @@ class CypherExecutor:
                 )
         options.session = result.session
         return result
+
+    def _require_unambiguous_database(self, statement: Statement) -> None:
+        needs, session = statement.requirements, self.transaction or self.caller
+        if needs.uses_graph and not (needs.use or needs.inner_use or session.names_database):
+            require_default_home(self.caller.principal)
 
     def interrupt(self) -> None:
         """Stop the running statement, because the client stopped waiting. A commit goes on."""

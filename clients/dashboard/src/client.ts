@@ -36,7 +36,7 @@ const options = {
   onRetry: () => troubleListeners.forEach((listener) => listener()),
 };
 
-/** The client of the page's database. What acts on a result uses {@link clientOf} instead. */
+/** The client for the state of the cluster. It works without access to the default database. */
 export const client = new Client(root, { ...options, database });
 
 const clients = new Map([[pageDatabase, client]]);
@@ -50,6 +50,9 @@ export function clientOf(name: string): Client {
 export function newClient(name: string, ownFetch?: typeof fetch): Client {
   return new Client(root, { ...options, database: name, fetch: ownFetch });
 }
+
+/** The client of the page's graph. What acts on a result uses {@link clientOf} instead. */
+export const pageClient = clientOf(pageDatabase);
 
 /** Calls `listener` whenever a request is retried. */
 export function onTrouble(listener: () => void): void {

@@ -124,7 +124,16 @@ class Principals:
     ) -> Principal:
         """Return a user with ``PUBLIC`` and those of ``roles`` that exist. ``id`` is its uid."""
         held = (*(role for role in roles if role != PUBLIC and role in self.roles), PUBLIC)
-        user = Principal(name, id, held, is_admin=ADMIN in held, is_user=True, home=home, uid=id)
+        user = Principal(
+            name,
+            id,
+            held,
+            is_admin=ADMIN in held,
+            is_user=True,
+            home=home,
+            uid=id,
+            home_target=self.home_database(home),
+        )
         return self.effective(held, home).given_to(user)
 
     def effective(self, roles: tuple[str, ...], home: str | None) -> Effective:

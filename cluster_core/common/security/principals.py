@@ -97,6 +97,8 @@ class Principal:
     write_policies: Mapping[str, WritePolicy | None] = field(default_factory=dict)
     """Like ``policies``, with ``write`` and ``change``."""
     actions: ActionPolicy = EXECUTES_ALL
+    home_target: str = DEFAULT_HOME
+    """The database for which ``home`` stands, which may be an alias or None."""
     tenant: str = field(init=False)
     """Its name in shared limits."""
 

@@ -24,6 +24,7 @@ from kotoba_server.gateway.access.roles import (
     RouteTable,
     authorize,
     is_data_request,
+    require_default_home,
     require_seen,
 )
 from kotoba_server.gateway.ports import Database
@@ -104,6 +105,8 @@ class Access:
         authorize(identity, caller.need, caller.database)
         if caller.names_database and caller.need is not SIGNED_IN:
             require_seen(identity, caller.database)
+        elif identity.home is not None and caller.need.uses_graph:
+            require_default_home(identity)
         if identity.id:
             self._count(caller)
 

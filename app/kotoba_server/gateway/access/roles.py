@@ -14,8 +14,13 @@ from starlette.types import Scope
 
 from cluster_core.catalog.access.api_keys import Role
 from cluster_core.common.security.actions import ADMINISTRATION
-from cluster_core.common.security.principals import ALL_DATABASES, Permission, Principal
-from cluster_core.errors import Forbidden, PasswordChangeRequired
+from cluster_core.common.security.principals import (
+    ALL_DATABASES,
+    DEFAULT_HOME,
+    Permission,
+    Principal,
+)
+from cluster_core.errors import Forbidden, InvalidRequest, PasswordChangeRequired
 from kotoba_server.gateway.paths import path_of
 
 __all__ = [
@@ -30,6 +35,7 @@ __all__ = [
     "RouteTable",
     "authorize",
     "is_data_request",
+    "require_default_home",
     "require_seen",
 ]
 
@@ -68,6 +74,11 @@ class Need(NamedTuple):
     def administers(self) -> bool:
         """True if it concerns the cluster, and not the request's database."""
         return self.role == "admin" and ADMINISTRATION.issuperset(self.privileges)
+
+    @property
+    def uses_graph(self) -> bool:
+        """True if it reads or changes the request's database, and does not just report a status."""
+        return bool(self.privileges) and not (self.may_be_old or self.administers)
 
 
 OPEN: Final = Need(None, admits_restricted=True)
@@ -258,6 +269,19 @@ def authorize(identity: Principal, need: Need, database: str) -> None:
             if need.administers:
                 lacking = f"the role admin or the privilege {privilege}"
             raise _refusal(identity, need.role, lacking)
+
+
+def require_default_home(principal: Principal) -> None:
+    """Raise InvalidRequest if a request that names no database is ambiguous.
+
+    Over HTTP it means ``neo4j``, and over Bolt the user's home database.
+    """
+    if principal.home_target != DEFAULT_HOME:
+        raise InvalidRequest(
+            f"Name the database, because your home database is `{principal.home}` and the default "
+            f"is `{DEFAULT_HOME}`. Use --database, a client's option `database`, or a path that "
+            "begins with /v1/databases/{name}"
+        )
 
 
 def require_seen(identity: Principal, database: str) -> None:

@@ -8,7 +8,7 @@ import {
   HistoryCollected,
   KotobaError,
 } from "kotoba-client";
-import { client, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { cluster, isRefusal, note } from "../cluster/live.js";
 import { nodeTotal, recount } from "../graph/contents.js";
 import { follow } from "../graph/drawing.js";
@@ -95,7 +95,7 @@ export async function watchChanges(): Promise<void> {
   }, 1_000);
   for (;;) {
     try {
-      for await (const event of client.events({ include: "entity" })) receive(event);
+      for await (const event of pageClient.events({ include: "entity" })) receive(event);
     } catch (error) {
       isFeedForbidden.value = error instanceof Forbidden;
       if (isFeedForbidden.value || isRefusal(error)) return;

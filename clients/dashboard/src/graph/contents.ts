@@ -2,7 +2,7 @@
 
 import { batch, computed, signal } from "@preact/signals";
 import type { Change, Index } from "kotoba-client";
-import { client, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { introduce } from "./looks.js";
 import { inferCaption } from "./names.js";
 import {
@@ -43,12 +43,12 @@ export function countAll(): Promise<void> {
 async function countSnapshot(): Promise<void> {
   waiting = [];
   try {
-    const nodes = await client.query({ kind: "count", of: "nodes", group_by: "@label" });
-    const then = client.using({ asOf: nodes.timestamp });
+    const nodes = await pageClient.query({ kind: "count", of: "nodes", group_by: "@label" });
+    const then = pageClient.using({ asOf: nodes.timestamp });
     const [edges, total, declared] = await Promise.all([
       then.query({ kind: "count", of: "edges", group_by: "@label" }),
       then.query({ kind: "count", of: "nodes" }),
-      client.indexes(),
+      pageClient.indexes(),
       ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(sampleLabel),
     ]);
     publish([nodes, edges, total], declared);
@@ -84,7 +84,7 @@ function publish([nodes, edges, total]: Census, declared: readonly Index[]): voi
 }
 
 async function sampleLabel(label: string): Promise<void> {
-  inferCaption(label, await client.findNodes([label]).page({ limit: SAMPLED_NODES }));
+  inferCaption(label, await pageClient.findNodes([label]).page({ limit: SAMPLED_NODES }));
 }
 
 /** Applies creations and deletions. Update events lack the previous labels and are ignored. */

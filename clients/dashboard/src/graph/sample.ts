@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import type { Operation } from "kotoba-client";
-import { client, DEFAULT_DATABASE, pageDatabase } from "../client.js";
+import { DEFAULT_DATABASE, pageClient, pageDatabase } from "../client.js";
 import { countAll } from "./contents.js";
 import { restricted } from "./restricted.js";
 
@@ -44,7 +44,7 @@ export const sample = signal<readonly string[]>([]);
 export async function findSample(): Promise<void> {
   if (restricted.peek().has(pageDatabase)) return;
   const kept = JSON.parse(localStorage.getItem(KEPT) ?? "[]") as string[];
-  if (kept.length) keep((await client.getMany(kept)).map(({ cid }) => cid));
+  if (kept.length) keep((await pageClient.getMany(kept)).map(({ cid }) => cid));
 }
 
 export async function loadSample(): Promise<void> {
@@ -63,7 +63,7 @@ export async function loadSample(): Promise<void> {
       target_cid: `$${target}`,
     }));
   const nodes = [...make("Person", PEOPLE), ...make("Project", PROJECTS)];
-  const answers = await client.transact([
+  const answers = await pageClient.transact([
     ...nodes,
     ...join("WORKS_ON", WORKS_ON),
     ...join("KNOWS", KNOWS),
@@ -74,7 +74,7 @@ export async function loadSample(): Promise<void> {
 
 export async function removeSample(): Promise<void> {
   await findSample();
-  await client.transact(
+  await pageClient.transact(
     sample.value.map((cid) => ({ op: "delete_node", cid, detach: true }) as const),
   );
   keep([]);

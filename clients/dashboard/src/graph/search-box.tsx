@@ -3,7 +3,7 @@
 import { useSignal } from "@preact/signals";
 import { KotobaError } from "kotoba-client";
 import { useEffect, useRef } from "preact/hooks";
-import { client } from "../client.js";
+import { pageClient } from "../client.js";
 import { SearchIcon } from "../icons.js";
 import { isTyping } from "../parts.js";
 import { ask } from "../query/run.js";
@@ -141,7 +141,7 @@ async function searchAll(
   signal: AbortSignal,
   add: (part: Found) => void,
 ): Promise<void> {
-  const db = client.using({ signal, timeoutMs: TIMEOUT_MS });
+  const db = pageClient.using({ signal, timeoutMs: TIMEOUT_MS });
   try {
     add({ hits: await findByText(db, text).catch(() => ({ count: 0, statement: "" })) });
     add({ matches: await findByValue(db, text) });

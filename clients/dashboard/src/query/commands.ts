@@ -2,7 +2,7 @@
 
 import { batch } from "@preact/signals";
 import type { Client } from "kotoba-client";
-import { client as pageClient, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { unquoted } from "../cypher/quoting.js";
 import { draw } from "../graph/drawing.js";
 import { lineOf } from "../graph/json.js";

@@ -1,7 +1,7 @@
 /** The opening view: a statement that shows a legible part of the graph. */
 
 import { KotobaError, type Node } from "kotoba-client";
-import { client, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { literal, quoted } from "../cypher/quoting.js";
 import { countAll, edgeLabels, edgeTotal, indexes, isEmpty, nodeTotal } from "../graph/contents.js";
 import { selected } from "../graph/drawing.js";
@@ -63,7 +63,7 @@ export async function openingStatement(): Promise<string> {
 /** Picks a node of moderate degree from a sample. */
 async function findCentre(type: string): Promise<Node | undefined> {
   try {
-    const [row] = await client.using({ timeoutMs: TIMEOUT_MS }).cypher<{ n: Node }>(
+    const [row] = await pageClient.using({ timeoutMs: TIMEOUT_MS }).cypher<{ n: Node }>(
       `MATCH (n)-[:${quoted(type)}]-() WITH DISTINCT n LIMIT ${CANDIDATES}
        WITH n, COUNT { MATCH (n)--(m) RETURN DISTINCT m } AS degree WHERE degree > 3
        RETURN n, ${OWN} ORDER BY abs(degree - ${NEIGHBOURS}) LIMIT 1`,

@@ -3,7 +3,7 @@
 import { type ReadonlySignal, useSignal } from "@preact/signals";
 import { Forbidden, KotobaError } from "kotoba-client";
 import { useEffect } from "preact/hooks";
-import { client, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { restricted } from "../graph/restricted.js";
 import { number } from "../parts.js";
 import { poll } from "../poll.js";
@@ -33,7 +33,7 @@ export function usePolicies(): ReadonlySignal<readonly Policy[]> {
     let isRefused = restricted.peek().has(pageDatabase);
     return poll(async () => {
       try {
-        if (!isRefused) policies.value = await client.cypher<Policy>(LIST);
+        if (!isRefused) policies.value = await pageClient.cypher<Policy>(LIST);
       } catch (error) {
         if (!(error instanceof KotobaError)) throw error;
         isRefused = error instanceof Forbidden;

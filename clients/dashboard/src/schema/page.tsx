@@ -4,7 +4,7 @@ import { useComputed, useSignal } from "@preact/signals";
 import { type Edge, KotobaError, type Node } from "kotoba-client";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
-import { client } from "../client.js";
+import { pageClient } from "../client.js";
 import { edgeLabels, nodeLabels } from "../graph/contents.js";
 import { drawingOf } from "../graph/drawing.js";
 import { EdgeSymbol, NodeSymbol } from "../graph/looks.js";
@@ -86,13 +86,13 @@ export function SchemaPage() {
 async function readSchema(): Promise<Schema> {
   const columns = "name, type, labelsOrTypes, properties";
   const [[graph], indexes, constraints] = await Promise.all([
-    client.cypher<Pick<Schema, "nodes" | "relationships">>(
+    pageClient.cypher<Pick<Schema, "nodes" | "relationships">>(
       `CALL db.schema.visualization() YIELD nodes, relationships RETURN *, ${OWN}`,
     ),
-    client.cypher<Declaration>(
+    pageClient.cypher<Declaration>(
       `SHOW INDEXES YIELD ${columns}, state, populationPercent RETURN *, ${OWN}`,
     ),
-    client.cypher<Declaration>(`SHOW CONSTRAINTS YIELD ${columns} RETURN *, ${OWN}`),
+    pageClient.cypher<Declaration>(`SHOW CONSTRAINTS YIELD ${columns} RETURN *, ${OWN}`),
   ]);
   return { nodes: [], relationships: [], ...graph, indexes, constraints };
 }

@@ -3,7 +3,7 @@
 import { useSignal } from "@preact/signals";
 import { KotobaError, type StatementStatistics } from "kotoba-client";
 import { useEffect, useRef } from "preact/hooks";
-import { client, pageDatabase } from "../client.js";
+import { pageClient, pageDatabase } from "../client.js";
 import { isAdmin } from "../cluster/live.js";
 import { Confirm, count, number } from "../parts.js";
 import { poll } from "../poll.js";
@@ -24,7 +24,7 @@ export function StatementsPage() {
   const refresh = async (): Promise<void> => {
     const request = ++requests.current;
     try {
-      const statistics = await client.statementStatistics();
+      const statistics = await pageClient.statementStatistics();
       if (request !== requests.current) return; // it may be from before a reset
       known.value = statistics;
       error.value = "";
@@ -34,7 +34,7 @@ export function StatementsPage() {
     }
   };
   const reset = async (): Promise<void> => {
-    notReset.value = (await client.resetStatementStatistics()).unreachable;
+    notReset.value = (await pageClient.resetStatementStatistics()).unreachable;
     await refresh();
     isResetting.value = false;
   };
