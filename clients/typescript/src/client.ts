@@ -172,6 +172,7 @@ export class Client {
   readonly #options: ClientOptions;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
+    refuseIgnored(options, "asOf", "database");
     this.#addresses = addresses;
     this.#connection = new Connection([addresses].flat(), options);
     this.#options = options;
@@ -192,6 +193,8 @@ export class Client {
    * `client.using({ asOf: yesterday })` reads a past snapshot.
    */
   using(settings: Settings): Client {
+    const { database } = settings as ClientOptions;
+    refuseIgnored(settings, "asOf", database === this.#options.database ? "database" : "");
     const other = new Client(this.#addresses, { ...this.#options, ...settings });
     other.#connection = this.#connection;
     return other;
@@ -810,7 +813,9 @@ export class Client {
   }
 }
 
-function writing(path: string, body: object, { idempotencyKey = newKey() }: WriteOptions): Request {
+function writing(path: string, body: object, options: WriteOptions): Request {
+  refuseIgnored(options);
+  const { idempotencyKey = newKey() } = options;
   return {
     method: "POST",
     path,
@@ -819,6 +824,18 @@ function writing(path: string, body: object, { idempotencyKey = newKey() }: Writ
     isRepeatable: true,
     timeoutIn: "parameters",
   };
+}
+
+/** Throws a `TypeError` if an option selects a database or a time, and is not among the `known`. */
+function refuseIgnored(options: object, ...known: string[]): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (
+      value !== undefined &&
+      /^(as_?of|(db|database)_?(name)?)$/i.test(name) &&
+      !known.includes(name)
+    )
+      throw new TypeError(`${name} has no effect here; use new Client(…, { database, asOf })`);
+  }
 }
 
 function plain<Shape>(properties: Plain<Shape> | undefined): Properties | undefined {

@@ -104,6 +104,17 @@ test("a read beyond the limit of the client throws, with its first rows", async 
   assert.equal((await client.using({ resultBytesMax: 0 }).cypher("RETURN")).length, 3);
 });
 
+test("a database or a time that would be ignored is refused", async () => {
+  const { fetch, asked } = cluster(ok({ columns: [], rows: [] }));
+  const client = new Client("a:1", { fetch });
+  for (const options of [{ db: "shop" }, { as_of: "1.0" }] as object[])
+    assert.throws(() => new Client("a:1", options), TypeError);
+  const shop = { database: "shop" } as object;
+  assert.throws(() => client.using(shop), TypeError);
+  await assert.rejects(client.cypher("MATCH (n) DELETE n", {}, shop), TypeError);
+  assert.deepEqual(asked, []);
+});
+
 test("the first attempt of a statement gets the whole timeout", async () => {
   const { fetch, asked } = cluster(ok({ columns: [], rows: [] }), ok({ columns: [], rows: [] }));
   const client = new Client("a:1", { fetch });
