@@ -13,12 +13,9 @@ from typing import Final
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.messages import Options
 from kotoba_server.gateway.neo4j.bookmarks import session_in
-from kotoba_server.gateway.transaction_options import TransactionOptions
+from kotoba_server.gateway.transaction_options import CONSISTENCY_KEY, TransactionOptions
 
-__all__ = ["METADATA_KEY", "STALENESS_MS_MAX", "options_of"]
-
-METADATA_KEY: Final = "kotoba.consistency"
-"""It has a prefix because the other keys of the metadata belong to the application."""
+__all__ = ["STALENESS_MS_MAX", "options_of"]
 
 STALENESS_MS_MAX: Final = 2_000
 """Ten times the usual age of a closed snapshot. A server that is cut off refuses strong reads
@@ -36,13 +33,13 @@ def options_of(given: Options, read_default: str) -> TransactionOptions:
     )
     level = read_default if options.read_only else "strong"
     if given.tx_metadata:
-        level = given.tx_metadata.get(METADATA_KEY, level)
+        level = given.tx_metadata.get(CONSISTENCY_KEY, level)
     if level == "read_your_writes":  # the API's level of that name is strong without a session
         options.consistency, options.max_staleness_ms = "eventual", STALENESS_MS_MAX
         options.read_only = True
-        options.write_advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
+        options.write_advice += f"; one with read_your_writes as its {CONSISTENCY_KEY} only reads"
     elif level != "strong":
         raise InvalidRequest(
-            f"The transaction metadata {METADATA_KEY} must be 'strong' or 'read_your_writes'"
+            f"The transaction metadata {CONSISTENCY_KEY} must be 'strong' or 'read_your_writes'"
         )
     return options

@@ -1,5 +1,6 @@
 """Transaction options: what a client asks of a transaction, in terms that all protocols share."""
 
+import re
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -22,10 +23,16 @@ if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
     from cluster_core.cypher.statements import Streaming
 
-__all__ = ["NotificationFilter", "TransactionOptions"]
+__all__ = ["CONSISTENCY_KEY", "NotificationFilter", "TransactionOptions", "moment_in"]
 
 ISOLATION_KEY: Final = "kotoba.isolation"
 AS_OF_KEY: Final = "kotoba.as_of"
+CONSISTENCY_KEY: Final = "kotoba.consistency"
+_KEYS: Final = (AS_OF_KEY, CONSISTENCY_KEY, ISOLATION_KEY)
+_LIKE_A_KEY: Final = re.compile(
+    r"\s*kotoba(\.|[\W_]*(as[\W_]?of|consistency|isolation)\s*$)", re.IGNORECASE
+)
+"""The prefix is reserved. The other keys of the metadata belong to the application."""
 
 
 class NotificationFilter(NamedTuple):
@@ -83,11 +90,24 @@ class TransactionOptions(msgspec.Struct, kw_only=True):
             self.isolation = metadata[ISOLATION_KEY]
             if self.isolation not in ("serializable", "read-committed"):
                 raise _invalid(ISOLATION_KEY, "'serializable' or 'read-committed'")
-        if (moment := metadata.get(AS_OF_KEY)) is not None:
-            self.as_of, self.read_only = _timestamp_of(moment), True
-            _require_retained(self.as_of, retention_ms)
+        if (as_of := moment_in(metadata)) is not None:
+            self.as_of, self.read_only, moment = as_of, True, metadata[AS_OF_KEY]
+            _require_retained(as_of, retention_ms)
             self.write_advice = f"a transaction with {AS_OF_KEY} reads the past, and cannot write"
             self.metadata = {**metadata, AS_OF_KEY: str(moment)}  # logs would abridge a datetime
+
+
+def moment_in(metadata: Mapping[str, Any]) -> Timestamp | None:
+    """Return the past time that metadata names. Raises InvalidRequest, also for a misspelt key."""
+    for key, value in metadata.items():
+        is_nested = key == "kotoba" and isinstance(value, Mapping)
+        if key not in _KEYS and (is_nested or _LIKE_A_KEY.match(key)):
+            raise InvalidRequest(
+                f"The transaction metadata {key[:100]} is unknown. The options are "
+                + ", ".join(_KEYS)
+            )
+    moment = metadata.get(AS_OF_KEY)
+    return None if moment is None else _timestamp_of(moment)
 
 
 def _timestamp_of(moment: object) -> Timestamp:

@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX
+from kotoba_server.bolt.consistency import STALENESS_MS_MAX
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
+from kotoba_server.gateway.transaction_options import CONSISTENCY_KEY
 from tests.app.bolt.wire import ALL, BEGIN, COMMIT, RESET, RUN, run, serving_bolt
 from tests.app.fake_database import TIMESTAMP
 
@@ -19,7 +20,9 @@ async def wire(gateway):
 
 
 def options(mode, level):
-    metadata = {"consistency": "the application's own"} | ({METADATA_KEY: level} if level else {})
+    metadata = {"consistency": "the application's own"} | (
+        {CONSISTENCY_KEY: level} if level else {}
+    )
     return {"mode": mode, "tx_metadata": metadata, "bookmarks": [bookmark_of(TIMESTAMP)]}
 
 
@@ -60,7 +63,7 @@ async def test_a_causal_transaction_in_write_mode_cannot_write(wire, database):
     wire.say((BEGIN, options("w", CAUSAL)), run("CREATE"))
     _, (_, failure) = [await wire.next() for _ in range(2)]
     assert failure["neo4j_code"] == "Neo.ClientError.Statement.AccessMode"
-    assert METADATA_KEY in failure["message"]
+    assert CONSISTENCY_KEY in failure["message"]
     assert [call for call, _ in database.calls] == ["begin", "rollback"]
 
 

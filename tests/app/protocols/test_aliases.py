@@ -12,7 +12,7 @@ from neo4j.exceptions import ClientError
 from neo4j.time import Date
 
 from cluster_core.errors import NoLeader
-from kotoba_server.bolt.consistency import METADATA_KEY
+from kotoba_server.gateway.transaction_options import CONSISTENCY_KEY
 from tests.app.bolt.test_administration import PASSWORD, add_user, code_of, rows
 from tests.app.bolt.test_databases import connect
 from tests.fuzz.runs import KEY, serving
@@ -106,7 +106,7 @@ async def test_use_keeps_its_target_for_the_whole_transaction(admin):
 
 
 async def test_a_stale_read_sees_what_the_target_had_at_the_switch(admin, http):
-    count, causal = "MATCH (n:Edition) RETURN count(n)", {METADATA_KEY: "read_your_writes"}
+    count, causal = "MATCH (n:Edition) RETURN count(n)", {CONSISTENCY_KEY: "read_your_writes"}
     stale = {"consistency": "eventual", "max_staleness_ms": 60_000}
 
     async def over_bolt(database, use, is_explicit):

@@ -256,7 +256,7 @@ TABLE = {
         ("AccessMode", [], [], []),
     ),
     "other metadata": (
-        transaction(OWN + "metaData.traceparent", metadata={"traceparent": 7, "kotoba.x": [1]}),
+        transaction(OWN + "metaData.traceparent", metadata={"traceparent": 7, "kotoba-app": [1]}),
         ([[7]], [[7]], [[None]], [[7]]),
     ),
 }

@@ -49,6 +49,32 @@ async def test_a_transaction_reads_the_past_or_says_why_it_cannot(protocol, conn
             await (await at(moment)).transact(statement)
 
 
+@pytest.mark.parametrize("protocol", [Bolt, QueryApi, V1])
+async def test_a_misspelt_key_is_refused(protocol, connect, past):
+    moment = format_timestamp(past)
+    keys = "kotoba.asOf", "Kotoba.as_of", "kotoba_as_of", "kotobaAsOf", "kotoba.database"
+    for metadata in (*({key: moment} for key in keys), {"kotoba": {"as_of": moment}}):
+        with pytest.raises(Refused, match="is unknown"):
+            await (await connect("ada", metadata=metadata)).transact(NAMES)
+    own = {"as_of": moment, "kotoba": "an application", "kotoba_user": "eve"}
+    assert await (await connect("ada", metadata=own)).transact(NAMES) == []
+
+
+async def test_a_time_that_would_be_ignored_is_refused(server, past):
+    metadata = {"kotoba.as_of": format_timestamp(past)}
+
+    async def second_request(**first):
+        begun = await server.post("ada", "/db/neo4j/query/v2/tx", **first)
+        path = f"/db/neo4j/query/v2/tx/{begun.json()['transaction']['id']}/commit"
+        return (await server.post("ada", path, statement=NAMES, txMetadata=metadata)).json()
+
+    assert "first request" in (await second_request())["errors"][0]["message"]
+    assert (await second_request(txMetadata=metadata))["data"]["values"] == [["Eve"]]
+    body = {"statements": [{"statement": NAMES}], "txMetadata": metadata}
+    response = await server.post("ada", "/db/neo4j/tx/commit", **body)
+    assert "Query API" in response.json()["errors"][0]["message"]
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("protocol", [Bolt, QueryApi])
 async def test_the_past_is_logged_and_no_kind_of_write_runs_in_it(server, connect, past):

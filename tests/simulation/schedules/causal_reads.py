@@ -8,9 +8,10 @@ import asyncio
 from contextlib import suppress
 
 from cluster_core.errors import KotobaError
-from kotoba_server.bolt.consistency import METADATA_KEY, STALENESS_MS_MAX, options_of
+from kotoba_server.bolt.consistency import STALENESS_MS_MAX, options_of
 from kotoba_server.bolt.messages import Options
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
+from kotoba_server.gateway.transaction_options import CONSISTENCY_KEY
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World
@@ -51,7 +52,7 @@ class DriverSession:
 
     async def _transact(self, node, level, statements, parameters):
         bookmarks = [bookmark_of(self.bookmark)] if self.bookmark else []
-        options = Options(bookmarks=bookmarks, tx_metadata={METADATA_KEY: level})
+        options = Options(bookmarks=bookmarks, tx_metadata={CONSISTENCY_KEY: level})
         mode = options_of(options, "strong")
 
         async def work(cluster):

@@ -4,7 +4,7 @@ Access, limits and open transactions are those of ``/v1/cypher``. As over Bolt, 
 integer. The response is sent whole, so its status is always final.
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Iterator, Mapping
 from contextlib import aclosing, contextmanager
 from typing import TYPE_CHECKING, Final, cast
 
@@ -23,7 +23,11 @@ from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE, Bodies
 from kotoba_server.gateway.parsing.requests import while_connected
 from kotoba_server.gateway.problems import Draining, Forbidden, invalid
 from kotoba_server.gateway.schemas.neo4j import Neo4jNotificationsFilter
-from kotoba_server.gateway.transaction_options import NotificationFilter, TransactionOptions
+from kotoba_server.gateway.transaction_options import (
+    NotificationFilter,
+    TransactionOptions,
+    moment_in,
+)
 
 if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
@@ -96,6 +100,12 @@ class Exchange:
             metadata=metadata or {},
         )
         await self.executor.configure(options, must_exist=True)
+
+    def require_same_moment(self, metadata: Mapping[str, Datum]) -> None:
+        """Refuse metadata that has no effect, if it names another time than that of the reads."""
+        if moment_in(metadata) not in (None, self.executor.options.as_of):
+            why = "chooses a time only in the first request of a transaction of the Query API"
+            raise invalid("txMetadata", why)
 
     def begin(self, *, is_implicit: bool = False) -> str:
         """Begin a transaction, and return its number."""

@@ -78,14 +78,7 @@ async def _query(
                 raise invalid("statement", "cannot be null or empty")
             time_slice = exchange.out.time_slice
             parameters = await parameters_from(query.parameters, time_slice, is_typed=has_types)
-            if not number:
-                timeout_ms = 1_000 * (query.max_execution_time or 0)
-                metadata = await parameters_from(
-                    query.tx_metadata, time_slice, is_typed=has_types, field="txMetadata"
-                )
-                await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
-            if query.notifications_filter:
-                exchange.filter_notifications(query.notifications_filter)
+            await _apply_options(query, exchange, is_first=not number, has_types=has_types)
             if step == "begin":
                 number = exchange.begin(is_implicit=query.tx_type == "IMPLICIT")
                 stack.enter_context(exchange.transaction(number))
@@ -116,6 +109,21 @@ async def _query(
     body += (b"," if body else b"") + dumps(summary)[1:]
     body[:0] = b"{"
     return SlicedResponse(memoryview(body), 202, media_type=media_type.decode())
+
+
+async def _apply_options(
+    query: Neo4jQuery, exchange: Exchange, *, is_first: bool, has_types: bool
+) -> None:
+    metadata = await parameters_from(
+        query.tx_metadata, exchange.out.time_slice, is_typed=has_types, field="txMetadata"
+    )
+    if is_first:
+        timeout_ms = 1_000 * (query.max_execution_time or 0)
+        await exchange.open(query.access_mode, query.bookmarks, timeout_ms, metadata)
+    else:
+        exchange.require_same_moment(metadata)
+    if query.notifications_filter:
+        exchange.filter_notifications(query.notifications_filter)
 
 
 async def _read[M: BaseModel](
@@ -164,6 +172,8 @@ async def _statements(
             if not number:
                 mode = request.headers.get("access-mode")
                 await exchange.open(mode, _bookmarks_in(request), _timeout_ms_in(request))
+            if given and isinstance(given.tx_metadata, dict):
+                exchange.require_same_moment(given.tx_metadata)
             commits = step == "commit" or (step == "run" and len(statements) != 1)
             if not number and (commits or step == "begin"):
                 stack.enter_context(exchange.transaction(number := exchange.begin()))

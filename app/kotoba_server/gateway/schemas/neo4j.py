@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
+from pydantic.json_schema import SkipJsonSchema
 
 __all__ = [
     "Neo4jAnswer",
@@ -85,6 +86,8 @@ class Neo4jStatements(_Model):
     """A request of the transactional API. Unknown fields are ignored."""
 
     statements: Annotated[list[Neo4jStatement], Field(max_length=ITEMS_MAX, fail_fast=True)]
+    tx_metadata: SkipJsonSchema[Any] = None
+    """Read only to refuse a past time, which this API cannot serve."""
 
 
 class Neo4jError(_Model):
