@@ -26,7 +26,7 @@ import {
   type RowOf,
   type Traverse,
 } from "./queries.js";
-import { type AskPage, Found, Rows, Traversal } from "./rows.js";
+import { type AskPage, Found, Rows, ROWS_MAX, Traversal } from "./rows.js";
 import type {
   BackupJob,
   BackupJobsAnswer,
@@ -509,15 +509,26 @@ export class Client {
   }
 
   /** Returns up to 10,000 nodes and edges in the order of `cids`, omitting missing ones. */
-  getMany(cids: readonly NodeRef[]): Promise<Entity[]> {
-    return this.query({ kind: "get", cids });
+  async getMany(cids: readonly NodeRef[]): Promise<Entity[]> {
+    const found = await this.query({ kind: "get", cids });
+    if (found.truncated) throw new Truncated(found.bound);
+    return found;
   }
 
-  /** Returns the retained versions of a node, newest first. */
-  async history(node: NodeRef, { limit = 100 } = {}): Promise<Page<Version>> {
+  /** Returns the retained versions of a node, newest first: all, or the newest `limit`. */
+  async history(
+    node: NodeRef,
+    { limit }: { readonly limit?: number } = {},
+  ): Promise<Page<Version>> {
     const cid = await this.#cidOf(node);
     const path = `/v1/nodes/${encodeURIComponent(cid)}/history`;
-    return pageOf(await this.#ask(this.#get(path, { limit }, cid)));
+    const ask = async (limit?: number): Promise<Page<Version>> =>
+      pageOf(await this.#ask(this.#get(path, { limit }, cid)));
+    let page = await ask(limit);
+    if (!limit && page.bound === "limit") page = await ask(ROWS_MAX); // a server may allow fewer
+    if (page.truncated && page.bound !== "history" && page.length !== limit)
+      throw new Truncated(page.bound);
+    return page;
   }
 
   /** Returns the edges of one node, by default the outgoing ones. */

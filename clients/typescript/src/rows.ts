@@ -15,7 +15,7 @@ import type {
 
 const PAGE_ROWS = 1_000;
 /** Row limit of a response that is not paginated. */
-const ROWS_MAX = 10_000;
+export const ROWS_MAX = 10_000;
 
 /** The start and size of a page. */
 export interface Cut {
@@ -62,9 +62,12 @@ export class Rows<Row> implements AsyncIterable<Row> {
     return this.#ask({ cursor, limit: Math.min(limit, this.#pageRows) });
   }
 
-  /** Returns the first row, or undefined if the result is empty. */
+  /** Returns the first row, or undefined if the result is empty. Throws `Truncated`. */
   async first(): Promise<Row | undefined> {
-    return (await this.page({ limit: 1 }))[0];
+    let page = await this.page({ limit: 1 });
+    while (!page.length && page.cursor) page = await this.page({ cursor: page.cursor, limit: 1 });
+    if (page.truncated && !page.length) throw new Truncated(page.bound);
+    return page[0];
   }
 
   /** Returns all rows as an array. */

@@ -119,3 +119,14 @@ test("a repeated batch forgets nothing that was or may have been written", async
   }
   assert.deepEqual(outcomes, ["a", "timeout", "c"]);
 });
+
+test("no call takes rows that a limit has cut off for missing ones", async () => {
+  const cut = (bound: string, rows: unknown[] = []) =>
+    ok({ rows, cursor: null, truncated: true, bound });
+  const client = new Client("a:1", { fetch: cluster(cut("bytes")).fetch });
+  await assert.rejects(client.getMany(["a"]), Truncated);
+  await assert.rejects(client.findNodes().first(), Truncated);
+  await assert.rejects(client.history("a"), Truncated);
+  const { fetch } = cluster(cut("limit", [1]), cut("history", [1, 2]));
+  assert.deepEqual(await new Client("a:1", { fetch }).history("a"), [1, 2]);
+});

@@ -39,20 +39,22 @@ def test_a_truncated_count_is_not_returned_as_exact(
     db: Client, respx_mock: respx.MockRouter
 ) -> None:
     statistics = dict.fromkeys(("partitions", "cluster_nodes", "scanned", "elapsed_ms"), 1)
-    respx_mock.post(path="/v1/query").respond(
-        json={
-            "rows": [{"group": None, "count": 5}],
-            "cursor": None,
-            "truncated": True,
-            "bound": "scanned",
-            "timestamp": "1.00000",
-            "statistics": {**statistics, "consistency": "strong", "staleness_ms": 0, "index": None},
-        }
-    )
+    answer = {
+        "rows": [{"group": None, "count": 5}],
+        "cursor": None,
+        "truncated": True,
+        "bound": "scanned",
+        "timestamp": "1.00000",
+        "statistics": {**statistics, "consistency": "strong", "staleness_ms": 0, "index": None},
+    }
+    route = respx_mock.post(path="/v1/query").respond(json=answer)
     with pytest.raises(Truncated):
         db.find_nodes().count()
     with pytest.raises(Truncated):
         db.find_nodes().count_by("city")
+    route.respond(json=answer | {"rows": []})
+    with pytest.raises(Truncated):
+        db.find_nodes().first()
 
 
 def test_a_batch_retry_keeps_successful_and_unknown_outcomes(

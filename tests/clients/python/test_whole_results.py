@@ -77,6 +77,19 @@ class TestWholeResults:
     def test_that_limit_hides_no_committed_write(self, db) -> None:
         assert db.using(result_bytes_max=1).cypher("CREATE (:Written) RETURN 1").value() == 1
 
+    def test_entities_beyond_the_size_limit_do_not_count_as_missing(self, db) -> None:
+        create = "UNWIND range(1, 60) AS i CREATE (n:Large {text: $text}) RETURN elementId(n)"
+        cids = [cid for (cid,) in db.cypher(create, {"text": "x" * 50_000}).rows]
+        assert len(db.get_many(cids[:10])) == 10
+        with pytest.raises(Truncated):
+            db.get_many(cids)
+
+    def test_a_history_is_whole_unless_a_limit_is_given(self, db) -> None:
+        cid = db.create_node("Edited", {}).cid
+        for count in range(104):
+            db.update_node(cid, {"count": count})
+        assert (len(db.history(cid)), len(db.history(cid, limit=3))) == (105, 3)
+
     def test_a_large_read_runs_once(self, db) -> None:
         project = "CALL gds.graph.project('once', '*', '*') YIELD graphName"
         assert len(db.cypher(f"{project} {LARGE}", TEXT)) == 3000

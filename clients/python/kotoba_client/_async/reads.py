@@ -54,15 +54,29 @@ class AsyncReads(AsyncBase):
         return await self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
     async def get_many(self, cids: Sequence[NodeRef]) -> RowList[Entity]:
-        """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones."""
+        """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones.
+
+        Raises Truncated if they exceed the size limit of a result.
+        """
         found: Page[Any] = await self._query({"kind": "get", "cids": cids}, dict)
+        if found.truncated:
+            raise Truncated(found.bound)
         return RowList(map(entity_from_json, found.rows))
 
-    async def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
-        """Return the retained versions of a node, newest first."""
+    async def history(self, node: NodeRef, *, limit: int | None = None) -> list[Version]:
+        """Return the retained versions of a node, newest first: all, or the newest ``limit``.
+
+        Raises Truncated if they exceed a limit of the server.
+        """
         cid = await self._cid_of(node)
-        request = self._get(f"/v1/nodes/{quote(cid)}/history", {"limit": str(limit)}, cid)
-        return (await self._page(request, Version)).rows
+        path = f"/v1/nodes/{quote(cid)}/history"
+        given = {} if limit is None else {"limit": str(limit)}
+        page = await self._page(self._get(path, given, cid), Version)
+        if limit is None and page.bound == "limit":  # a server may not allow ROWS_MAX
+            page = await self._page(self._get(path, {"limit": str(ROWS_MAX)}, cid), Version)
+        if page.bound not in (None, "history") and len(page.rows) != limit:
+            raise Truncated(page.bound)
+        return page.rows
 
     def edges(
         self,

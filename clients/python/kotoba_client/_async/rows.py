@@ -62,8 +62,12 @@ class AsyncRows[T]:
         return await self._ask(query if cursor is None else {**query, "cursor": cursor}, self._row)
 
     async def first(self) -> T | None:
-        """Return the first row, or None if the result is empty."""
+        """Return the first row, or None if the result is empty. Raises Truncated."""
         page = await self.page(rows=1)
+        while not page.rows and page.cursor is not None:
+            page = await self.page(page.cursor, rows=1)
+        if page.truncated and not page.rows:
+            raise Truncated(page.bound)
         return page.rows[0] if page.rows else None
 
     async def all(self) -> RowList[T]:

@@ -56,15 +56,29 @@ class Reads(Base):
         return self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
     def get_many(self, cids: Sequence[NodeRef]) -> RowList[Entity]:
-        """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones."""
+        """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones.
+
+        Raises Truncated if they exceed the size limit of a result.
+        """
         found: Page[Any] = self._query({"kind": "get", "cids": cids}, dict)
+        if found.truncated:
+            raise Truncated(found.bound)
         return RowList(map(entity_from_json, found.rows))
 
-    def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
-        """Return the retained versions of a node, newest first."""
+    def history(self, node: NodeRef, *, limit: int | None = None) -> list[Version]:
+        """Return the retained versions of a node, newest first: all, or the newest ``limit``.
+
+        Raises Truncated if they exceed a limit of the server.
+        """
         cid = self._cid_of(node)
-        request = self._get(f"/v1/nodes/{quote(cid)}/history", {"limit": str(limit)}, cid)
-        return (self._page(request, Version)).rows
+        path = f"/v1/nodes/{quote(cid)}/history"
+        given = {} if limit is None else {"limit": str(limit)}
+        page = self._page(self._get(path, given, cid), Version)
+        if limit is None and page.bound == "limit":  # a server may not allow ROWS_MAX
+            page = self._page(self._get(path, {"limit": str(ROWS_MAX)}, cid), Version)
+        if page.bound not in (None, "history") and len(page.rows) != limit:
+            raise Truncated(page.bound)
+        return page.rows
 
     def edges(
         self,
