@@ -240,6 +240,17 @@ def test_all_pages_are_combined_into_one_result(capsys: pytest.CaptureFixture[st
 
 
 @respx.mock
+@pytest.mark.parametrize(
+    ("bound", "options", "code"),
+    [("scanned", (), 1), ("limit", ("--all",), 1), ("limit", (), 0), ("history", ("--all",), 0)],
+)
+def test_a_query_fails_if_it_lacks_rows_that_were_asked_for(bound, options, code) -> None:
+    answer = {"rows": [{"n": 1}], "cursor": None, "truncated": True, "bound": bound}
+    respx.post(f"{URL}/v1/query").respond(json=answer)
+    assert kotoba("query", *options, '{"kind": "traverse"}') == code
+
+
+@respx.mock
 @pytest.mark.parametrize("status", [200, 404])
 def test_terminal_control_sequences_in_data_are_escaped(
     status: int, capsys: pytest.CaptureFixture[str]

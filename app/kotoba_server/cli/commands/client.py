@@ -102,10 +102,14 @@ def query(
         answer = {**following, "rows": answer["rows"] + following["rows"]}
     if as_json:
         print_json(answer)
-        return
-    wanted = [name.strip() for name in (columns or "").split(",") if name.strip()]
-    for name in print_result(console(), answer, wanted):
-        print(f"kotoba: no row has {name!r}", file=sys.stderr)
+    else:
+        wanted = [name.strip() for name in (columns or "").split(",") if name.strip()]
+        for name in print_result(console(), answer, wanted):
+            print(f"kotoba: no row has {name!r}", file=sys.stderr)
+    bound = answer.get("bound")
+    is_expected = bound == "limit" and (not every_page or "limit" in body["query"])
+    if bound not in (None, "history") and not (is_expected or answer.get("cursor")):
+        raise CommandFailed(f"the result is incomplete, because of this limit: {bound}")
 
 
 def op(url: str, text: str, *, idempotency_key: str | None, consistency: str | None) -> None:
