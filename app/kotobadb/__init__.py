@@ -90,7 +90,8 @@ class Database(Client):
         else:
             nodes, edges = {} if nodes is None else nodes, {} if edges is None else edges
             tables = tables_of(nodes, edges, key, (source, target))
-        return load_tables(self, self.http_url, self.auth[1], tables, progress)
+        with self._connection.loading():
+            return load_tables(self, self._connection, tables, progress)
 
     def __repr__(self) -> str:
         return f"<kotobadb.Database {self._connection}>"

@@ -16,20 +16,36 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from cluster_core.common.scheduling.shielding import shielded
-from kotoba_client import KotobaError, LoadResult
+from kotoba_client import (
+    AsyncClient,
+    Client,
+    InvalidRequest,
+    KotobaError,
+    LoadResult,
+    NotFound,
+    Problem,
+    StorageFull,
+)
+from kotoba_client._async.connection import AsyncConnection
 from kotoba_client.row_batches import Batch, End, batches_of, comparable
 from kotoba_client.values import to_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.ledger import Counts, Ledger
 from kotoba_server.importer.loading.bulk_load import BulkLoad
+from kotoba_server.importer.loading.restore_progress import PATH
 from kotoba_server.importer.model.rows import ColumnBatch, Names
 from kotoba_server.importer.progress import Meter
+from kotoba_server.standalone.abandoned_loads import PREFIX, is_abandoned
+from kotobadb._connection import OpenedConnection
 from kotobadb._tables import EdgeTable, NodeTable, Tables
 
-__all__ = ["Loaded", "bulk_load"]
+__all__ = ["Loaded", "bulk_load", "give_up_abandoned"]
 
 _PATIENCE_S: Final = 300.0
+_CLEANUP_S: Final = 8.0
+"""The longest wait for each of the two steps that follow an error or an interrupt."""
+_DISK_POLL_S: Final = 0.5
 
 
 class Loaded(NamedTuple):
@@ -39,16 +55,24 @@ class Loaded(NamedTuple):
     left: list[int]
 
 
+def give_up_abandoned(db: Client) -> None:
+    """End the load of a killed program, if the server has not noticed it yet."""
+    with suppress(NotFound, InvalidRequest):  # there was none, or it has just opened the database
+        last = db.request("GET", PATH)
+        if is_abandoned(last["initial"], last["state"]):
+            db.request("DELETE", PATH)
+
+
 def bulk_load(
-    url: str, api_key: str, tables: Tables, advance: Callable[[int], None], *, is_quiet: bool
+    opened: OpenedConnection, tables: Tables, advance: Callable[[int], None], *, is_quiet: bool
 ) -> list[Loaded] | None:
     """Return an outcome for each table, or None if the database takes no bulk load.
 
     The work has its own thread, since a notebook's already runs an event loop. That thread reopens
-    the database after an error or an interrupt, and a second interrupt does not stop it.
+    the database after an error or an interrupt. If it cannot, the folder's server does so later.
     """
     loop = asyncio.new_event_loop()
-    task = loop.create_task(_run(url, api_key, tables, advance, _Meter(is_quiet)))
+    task = loop.create_task(_run(opened, tables, advance, _Meter(is_quiet)))
 
     def run() -> list[Loaded] | None:
         with closing(loop):
@@ -79,36 +103,71 @@ class _Meter(Meter):
             super().note(line)
 
 
+class _Connection(AsyncConnection):
+    """Starts another server if the folder's has died. That one continues the load."""
+
+    def __init__(self, opened: OpenedConnection) -> None:
+        super().__init__(opened.cluster.given, opened.key, None, None, None)
+        self._opened = opened
+
+    async def recognise(self, url: str) -> None:
+        self._opened.follow_server(self.cluster, url)
+
+
 async def _run(
-    url: str, api_key: str, tables: Tables, advance: Callable[[int], None], meter: Meter
+    opened: OpenedConnection, tables: Tables, advance: Callable[[int], None], meter: Meter
 ) -> list[Loaded] | None:
-    with TemporaryDirectory() as folder, closing(Ledger(Path(folder, "state"))) as ledger:
-        async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting, api_key=api_key) as api:
+    url = opened.endpoints().http_url
+    client = AsyncClient(url)
+    client._connection = _Connection(opened)
+    with TemporaryDirectory() as folder, closing(Ledger(Path(folder, "state"), PREFIX)) as ledger:
+        async with Api(url, patience_s=_PATIENCE_S, client=client) as api:
             bulk = BulkLoad(api, ledger, meter)
+            sender = _Sender(bulk, ledger, advance)
             try:
-                try:
-                    await _uncancelled(bulk.begin(again=False))
-                except CommandFailed as error:
-                    if isinstance(error, GaveUp):
-                        raise
-                    return None
-                sender = _Sender(bulk, ledger, advance)
-                loaded = [await sender.nodes(table) for table in tables.nodes]
-                loaded += [await sender.edges(table) for table in tables.edges]
-                await bulk.finish()
+                return await _while_disk_has_room(api, _load(bulk, sender, tables))
             except BaseException:
-                await bulk.abandon()
+                with suppress(TimeoutError, CommandFailed):
+                    await asyncio.wait_for(bulk.abandon(), _CLEANUP_S)
                 raise
+
+
+async def _load(bulk: BulkLoad, sender: _Sender, tables: Tables) -> list[Loaded] | None:
+    beginning = asyncio.ensure_future(bulk.begin(again=False))
+    try:
+        await shielded(beginning)
+    except CommandFailed as error:
+        if isinstance(error, GaveUp):
+            raise
+        return None
+    finally:
+        with suppress(TimeoutError, CommandFailed):  # a load must not begin after its abandonment
+            await asyncio.wait_for(beginning, _CLEANUP_S)
+    loaded = [await sender.nodes(table) for table in tables.nodes]
+    loaded += [await sender.edges(table) for table in tables.edges]
+    await bulk.finish()
     return loaded
 
 
-async def _uncancelled[T](request: Awaitable[T]) -> T:
-    """Delay a cancellation until the request has ended, so that none outlives the load."""
-    task = asyncio.ensure_future(request)
+async def _while_disk_has_room[T](api: Api, work: Awaitable[T]) -> T:
+    """Cancel ``work`` and raise StorageFull if the disk fills, since it would wait for room."""
+    task = asyncio.ensure_future(work)
     try:
-        return await shielded(task)
+        while not (await asyncio.wait([task], timeout=_DISK_POLL_S))[0]:
+            if (await api.request("GET", "/v1/status")).json()["storage"]["state"] == "full":
+                raise _disk_full()
+        return task.result()
     finally:
+        task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+def _disk_full() -> StorageFull:
+    why = "the disk is full; free some space, and repeat load_graph"
+    problem = Problem(
+        type="about:blank", title="Storage full", status=507, detail=why, code=StorageFull.code
+    )
+    return StorageFull(problem)
 
 
 class _Sender:
@@ -160,7 +219,7 @@ class _Sender:
             named = tuple(Names("", column) for column in names)
             rows = ColumnBatch(batch.positions, named, [labels] * count, properties)
             key = f"{self._ledger.import_id}:{file}"
-            arrived = await _uncancelled(self._bulk.carry(file, key, [rows]))
+            arrived = await self._bulk.carry(file, key, [rows])
             counts = Counts(count, arrived.created)
             self._ledger.chunks.finish(file, batch.start, counts, arrived.nodes, [], arrived.total)
             left = {error.line for error in arrived.errors}

@@ -11,7 +11,7 @@ import httpx
 
 from kotoba_client import KotobaError, ProblemError
 from kotoba_client._sync.connection import Connection
-from kotoba_client.routing import Request
+from kotoba_client.routing import Cluster, Request
 
 if sys.platform == "win32":
     raise ImportError("kotobadb needs Linux or macOS; on Windows, use WSL 2")
@@ -67,6 +67,13 @@ class OpenedConnection(Connection):
         with _public_errors():
             return self._opener.endpoints()
 
+    @contextmanager
+    def loading(self) -> Iterator[None]:
+        """Hold the lock of ``load_graph``."""
+        self.endpoints()  # refuses a graph that was closed or moved
+        with _public_errors(), self._opener.loading():
+            yield
+
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:
         """Reword the server's advice: its options are keyword arguments of ``open`` here."""
         try:
@@ -80,9 +87,12 @@ class OpenedConnection(Connection):
             raise
 
     def recognise(self, url: str) -> None:
+        self.follow_server(self.cluster, url)
+
+    def follow_server(self, cluster: Cluster, url: str) -> None:
         """Look for the server before each attempt: the port of a dead one may be anybody's now."""
         if url != (current := self.endpoints().http_url):
-            self.cluster.given = [current]
+            cluster.given = [current]
             raise httpx.ConnectError(f"the server has moved to {current}")
 
     def close(self) -> None:

@@ -11,6 +11,7 @@ from kotoba_client.array_values import Frame
 from kotoba_client.progress import Progress, reporting
 from kotoba_client.row_batches import End
 from kotoba_client.row_operations import EdgeRows
+from kotobadb._connection import OpenedConnection
 from kotobadb._tables import EdgeTable, NodeTable, Tables
 
 if TYPE_CHECKING:
@@ -30,10 +31,13 @@ class GraphLoadResult(LoadResult):
 
 
 def load_tables(
-    db: Client, url: str, api_key: str, tables: Tables, progress: Progress
+    db: Client, opened: OpenedConnection, tables: Tables, progress: Progress
 ) -> GraphLoadResult:
-    from kotobadb._bulk import Loaded, bulk_load  # it imports a good part of the server
+    """The caller holds the lock of :meth:`OpenedConnection.loading`."""
+    # It imports a good part of the server.
+    from kotobadb._bulk import Loaded, bulk_load, give_up_abandoned
 
+    give_up_abandoned(db)
     for label, key in dict.fromkeys((table.labels[0], table.key) for table in tables.nodes):
         ensure_unique_index(db, label, [key], db._timeout_s)
     all_tables: list[NodeTable | EdgeTable] = [*tables.nodes, *tables.edges]
@@ -47,7 +51,7 @@ def load_tables(
 
         has_nodes = any(len(table.frame) for table in tables.nodes)
         is_quiet = progress is not True
-        in_bulk = bulk_load(url, api_key, tables, advance, is_quiet=is_quiet) if has_nodes else None
+        in_bulk = bulk_load(opened, tables, advance, is_quiet=is_quiet) if has_nodes else None
         loaded = in_bulk or [Loaded(LoadResult(), list(range(len(it.frame)))) for it in all_tables]
         of_nodes, of_edges = loaded[: len(tables.nodes)], loaded[len(tables.nodes) :]
         for nodes, outcome in zip(tables.nodes, of_nodes, strict=True):

@@ -95,7 +95,8 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         assert self.name != "open"
         if self.name == "restoring":
             why = "the database is being restored or bulk-loaded, and opens when that is done"
-            return Unavailable(f"{why}: kotoba restore --watch shows the progress", mode=self.name)
+            advice = "kotoba restore --watch shows the progress, and --give-up abandons it"
+            return Unavailable(f"{why}: {advice}", mode=self.name)
         if self.name == "fenced":
             return ReadOnly("this cluster was fenced, and takes no writes", mode=self.name)
         why = f"this cluster is a standby of {self.source or 'another'}, and takes no writes"

@@ -65,8 +65,8 @@ class Api:
     """A retrying client of the whole cluster; an async context manager.
 
     A request is retried for ``patience_s`` before GaveUp is raised. While no request succeeds,
-    ``waiting`` is called repeatedly with the reason. Without ``api_key``, it has the command's
-    credentials.
+    ``waiting`` is called repeatedly with the reason. A ``client`` replaces the one for ``url``,
+    which has the command's credentials.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class Api:
         *,
         patience_s: float,
         waiting: Callable[[str], None] = _ignore,
-        api_key: str | None = None,
+        client: AsyncClient | None = None,
     ) -> None:
         self.cluster_id = ""
         self._database_id = ""
@@ -85,9 +85,9 @@ class Api:
         self._patience_s = patience_s
         self._waiting = waiting
         self._last_success = time.monotonic()
-        self._cluster = AsyncClient(
+        self._cluster = client or AsyncClient(
             url,
-            **(credentials() if api_key is None else {"api_key": api_key}),
+            **credentials(),
             tls=tls_for(url),
             timeout_s=patience_s,
             on_retry=lambda error: self._repeat(failure_line(error)),

@@ -22,6 +22,7 @@ from kotoba_server.daemon.composition import Mode
 from kotoba_server.daemon.process import run_process, stop_on_signals
 from kotoba_server.private_files import give_to_owner, write_privately
 from kotoba_server.settings import NodeSettings
+from kotoba_server.standalone.abandoned_loads import give_up_abandoned, watch_loads
 from kotoba_server.standalone.folder import CannotOpen, Manifest, SharedFolder, try_lock
 from kotoba_server.standalone.options import OPENED, as_keywords, explicit_settings, values_of
 from kotoba_server.standalone.store_checks import refuse_if_served, stored_settings
@@ -81,7 +82,7 @@ class _Watch:
 
     def __init__(self, folder: SharedFolder, lock: int) -> None:
         os.set_inheritable(lock, False)
-        self._folder = folder
+        self.folder: Final = folder
         # Only the end of the process releases these locks.
         self._server: IO[bytes] = open(lock, "ab", buffering=0, closefd=False)  # noqa: SIM115
         self._openers = os.open(folder.state / "openers", os.O_RDWR)
@@ -89,11 +90,11 @@ class _Watch:
     def publish(self, manifest: Manifest) -> None:
         content = json.dumps(manifest._asdict()).encode()
         if self._server.write(content) != len(content):
-            raise CannotOpen(f"cannot open {self._folder.path}: no space left on device")
+            raise CannotOpen(f"cannot open {self.folder.path}: no space left on device")
 
     async def run(self, stopped: asyncio.Event) -> None:
         with suppress(OSError):  # Without this watch, nothing would ever stop the server.
-            while self._folder.contains("server", self._server):
+            while self.folder.contains("server", self._server):
                 if not stopped.is_set() and try_lock(self._openers):
                     self._server.truncate(0)
                     stopped.set()
@@ -127,6 +128,8 @@ async def _serve(
         await _wait_ready(server.cluster, stopped)
         manifest = Manifest(request.folder, request.given, values_of(server.settings))
         if watch is not None:
+            await give_up_abandoned(server.cluster, watch.folder)
+            stack.callback(spawn(watch_loads(server.cluster, watch.folder)).cancel)
             watch.publish(manifest)
         reply(manifest._asdict())
         gc.freeze()  # These objects live as long as the process.

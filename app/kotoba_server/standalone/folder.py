@@ -15,6 +15,8 @@ File         Locked by                 Meaning
                                        ``Manifest`` into the file when it is ready.
 ``mutex``    An opener, briefly        Openers take turns to start a server, and to close. No
                                        request needs it, so a suspended opener delays none.
+``load``     An opener, in             Loads take turns. If it is free, the server gives up the
+             ``load_graph``            bulk load that its holder began (``abandoned_loads.py``).
 ===========  ========================  ==========================================================
 """
 
@@ -27,12 +29,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
+from weakref import WeakSet
 
 from cluster_core.common.durable_files import write_atomically
 
 __all__ = ["CannotOpen", "Endpoints", "Manifest", "SharedFolder", "is_held", "try_lock"]
 
 _STATE: Final = "kotoba-open"
+_MUTEXES: Final = WeakSet[IO[bytes]]()
 
 
 class CannotOpen(Exception):
@@ -99,13 +103,15 @@ class SharedFolder:
             file.write(f"/{self.key_file.name}\n/{_STATE}/\n")
 
     @contextmanager
-    def mutex(self) -> Iterator[None]:
-        with self.open("mutex") as file:
+    def mutex(self, name: str = "mutex") -> Iterator[None]:
+        with self.open(name) as file:
+            _MUTEXES.add(file)
             fcntl.flock(file, fcntl.LOCK_EX)
             try:
                 yield
             finally:
-                fcntl.flock(file, fcntl.LOCK_UN)  # another thread may have forked meanwhile
+                if not file.closed:
+                    fcntl.flock(file, fcntl.LOCK_UN)  # another thread may have forked meanwhile
 
     def contains(self, name: str, file: IO[bytes]) -> bool:
         """Return False if the folder was moved or deleted since ``file`` was opened."""
@@ -136,3 +142,12 @@ def try_lock(file: IO[bytes] | int, mode: int = fcntl.LOCK_EX) -> bool:
     except BlockingIOError:
         return False
     return True
+
+
+def _leave_mutexes_to_parent() -> None:
+    """A fork shares the locks of its parent, and would hold them after that was killed."""
+    for file in list(_MUTEXES):
+        file.close()
+
+
+os.register_at_fork(after_in_child=_leave_mutexes_to_parent)

@@ -9,9 +9,10 @@ import secrets
 import signal
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
+from threading import Lock
 from typing import IO, Any, Final
 
 from cluster_core.common.liveness_file import UNSHARED_LOCKS, clear_unless_live
@@ -37,7 +38,7 @@ class MemoryOpener:
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         self.key: Final = secrets.token_hex()
-        self._owner = os.getpid()
+        self._owner, self._loading = os.getpid(), Lock()
         request = {"folder": None, "key": self.key, "given": _normalized(settings)}
         with _os_errors("a graph in memory"), TemporaryFile() as log, ExitStack() as undo:
             self._child = Child(_SERVER, log)
@@ -49,6 +50,10 @@ class MemoryOpener:
         if os.getpid() == self._owner and not self._child.is_running:
             raise CannotOpen("the server has ended, and with it the graph in memory")
         return self._endpoints
+
+    def loading(self) -> AbstractContextManager[object]:
+        """Make the threads of the owner take turns. The server ends with it, and so its load."""
+        return self._loading if os.getpid() == self._owner else nullcontext()
 
     def close(self) -> None:
         if os.getpid() == self._owner:
@@ -85,6 +90,14 @@ class FolderOpener:
         """Return the addresses of the server. If it has died, start another one first."""
         with _os_errors(self._folder.path):
             return self._attach().endpoints
+
+    @contextmanager
+    def loading(self) -> Iterator[None]:
+        """Wait for other loads, and show the server that this one is alive."""
+        with ExitStack() as held:
+            with _os_errors(self._folder.path):
+                held.enter_context(self._folder.mutex("load"))
+            yield
 
     def close(self) -> None:
         """Release the folder. The last opener returns when the server has stopped."""

@@ -32,11 +32,13 @@ __all__ = [
 class Ledger:
     """The open state file, and the import that it belongs to: its cluster, id and mode.
 
-    One process uses it at a time; calls block for a few milliseconds.
+    One process uses it at a time; calls block for a few milliseconds. The id of a bulk load
+    begins with ``load_prefix``.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, load_prefix: str = "") -> None:
         self.path = path
+        self._load_prefix = load_prefix
         self._db = StateFile(path)
         self.names = NodeNames(self._db)
         self.merges = MergeIdentities(self._db)
@@ -149,7 +151,7 @@ class Ledger:
         The cluster is asked before the id is stored, because it may refuse. The id is
         deterministic, so a client that missed the response derives the same one again.
         """
-        return sha256(self.import_id.encode()).hexdigest()[:32]
+        return self._load_prefix + sha256(self.import_id.encode()).hexdigest()[:32]
 
     def begin_bulk_load(self) -> None:
         """Reset the ledger for a bulk load that the cluster has accepted."""
