@@ -7,11 +7,13 @@ file watches it. If the count moves, a server is running. Otherwise the file is 
 or came with a copy of the folder, and is removed.
 
 A server that was suspended for the whole watch looks dead. It finds its file gone when it resumes,
-and must not write again.
+and must not write again. It cannot tell that from a file that a user has deleted. So a server's own
+process exits in both cases, and its successor checks the folder afresh.
 
 The file is only a second line of defence. A disk that refuses it does not stop a server.
 """
 
+import logging
 import os
 import time
 from contextlib import suppress
@@ -21,9 +23,12 @@ from secrets import token_hex
 from threading import Event, Thread
 from typing import Final
 
-__all__ = ["NAME", "UNSHARED_LOCKS", "LivenessFile", "clear_unless_live"]
+__all__ = ["LOST", "NAME", "UNSHARED_LOCKS", "LivenessFile", "clear_unless_live", "exit_when_lost"]
+
+log = logging.getLogger("kotoba.storage")
 
 NAME: Final = "IN_USE"
+LOST: Final = f"another server has opened the data folder, or its file {NAME} was deleted"
 UNSHARED_LOCKS: Final = (
     "its file system does not share locks between the two; with Docker Desktop, use a named volume "
     "instead of a bind mount"
@@ -31,6 +36,12 @@ UNSHARED_LOCKS: Final = (
 BEAT_S: Final = 0.25
 WATCH_S: Final = 2.0
 _POLL_S: Final = 0.02
+_exits: Final = Event()
+
+
+def exit_when_lost() -> None:
+    """Make the loss of a file end this process. An embedded server only stops writing."""
+    _exits.set()
 
 
 class LivenessFile:
@@ -70,6 +81,9 @@ class LivenessFile:
         count = 0
         while not (self._closed.wait(BEAT_S) or self.is_lost):
             self._write(count := count + 1)
+            if self.is_lost and _exits.is_set():
+                log.error("this server exits, because %s; start it again", LOST)
+                os._exit(1)  # an orderly stop would write to the folder
         if self._write(count + 1):
             with suppress(OSError):
                 os.unlink(NAME, dir_fd=self._folder)

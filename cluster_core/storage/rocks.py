@@ -32,6 +32,7 @@ from weakref import WeakSet
 
 from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
 
+from cluster_core.common.liveness_file import LOST
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, StorageState
 from cluster_core.common.versioning.data_format import begin_folder
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
@@ -581,8 +582,7 @@ class RocksEngine:
             raise StorageFailed("the store is closed", private=self._path)
         if self._lock.is_lost:
             self._state = "failed"
-            why = "another server has opened the data folder, or its file IN_USE was deleted"
-            raise StorageFailed(why, private=self._path)
+            raise StorageFailed(LOST, private=self._path)
         return self._db
 
     def _failure(self, error: Exception) -> KotobaError:

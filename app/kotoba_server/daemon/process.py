@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster_core.common.liveness_file import exit_when_lost
 from cluster_core.common.resources.descriptors import raise_limit
 from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
@@ -52,6 +53,7 @@ def run_process(
     if has_folder:
         _close_data_path(settings.data_path)
         _migrate(settings.data_path)
+        exit_when_lost()
     send_last_traces = _start_traces(settings.node_id)
     try:
         with (

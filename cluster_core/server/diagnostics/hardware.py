@@ -74,7 +74,8 @@ def disk_failed(facts: Facts) -> Iterator[Issue]:
                 code="disk_failed",
                 severity="critical",
                 summary=f"the disk of {name} failed: it only forwards client requests",
-                action="Replace the disk; run this, then start the server with an empty folder",
+                action="See the cause in its log, and restart it. If the disk fails again, replace "
+                "it: run this, then start the server with an empty folder",
                 command=f"kotoba members remove {name} --force",
                 nodes=[name],
             )
