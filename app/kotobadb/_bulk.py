@@ -23,8 +23,6 @@ from kotoba_client import (
     KotobaError,
     LoadResult,
     NotFound,
-    Problem,
-    StorageFull,
 )
 from kotoba_client._async.connection import AsyncConnection
 from kotoba_client.row_batches import Batch, End, batches_of, comparable
@@ -38,6 +36,7 @@ from kotoba_server.importer.model.rows import ColumnBatch, Names
 from kotoba_server.importer.progress import Meter
 from kotoba_server.standalone.abandoned_loads import PREFIX, is_abandoned
 from kotobadb._connection import OpenedConnection
+from kotobadb._disk_room import disk_full, require_room
 from kotobadb._tables import EdgeTable, NodeTable, Tables
 
 __all__ = ["Loaded", "bulk_load", "give_up_abandoned"]
@@ -46,6 +45,8 @@ _PATIENCE_S: Final = 300.0
 _CLEANUP_S: Final = 8.0
 """The longest wait for each of the two steps that follow an error or an interrupt."""
 _DISK_POLL_S: Final = 0.5
+_ROW_BYTES: Final = 100
+"""The size of a row without its properties."""
 
 
 class Loaded(NamedTuple):
@@ -123,7 +124,7 @@ async def _run(
     with TemporaryDirectory() as folder, closing(Ledger(Path(folder, "state"), PREFIX)) as ledger:
         async with Api(url, patience_s=_PATIENCE_S, client=client) as api:
             bulk = BulkLoad(api, ledger, meter)
-            sender = _Sender(bulk, ledger, advance)
+            sender = _Sender(bulk, ledger, advance, opened.folder)
             try:
                 return await _while_disk_has_room(api, _load(bulk, sender, tables))
             except BaseException:
@@ -155,24 +156,18 @@ async def _while_disk_has_room[T](api: Api, work: Awaitable[T]) -> T:
     try:
         while not (await asyncio.wait([task], timeout=_DISK_POLL_S))[0]:
             if (await api.request("GET", "/v1/status")).json()["storage"]["state"] == "full":
-                raise _disk_full()
+                raise disk_full("the disk is full")
         return task.result()
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
 
-def _disk_full() -> StorageFull:
-    why = "the disk is full; free some space, and repeat load_graph"
-    problem = Problem(
-        type="about:blank", title="Storage full", status=507, detail=why, code=StorageFull.code
-    )
-    return StorageFull(problem)
-
-
 class _Sender:
-    def __init__(self, bulk: BulkLoad, ledger: Ledger, advance: Callable[[int], None]) -> None:
-        self._bulk, self._ledger, self._advance = bulk, ledger, advance
+    def __init__(
+        self, bulk: BulkLoad, ledger: Ledger, advance: Callable[[int], None], folder: str | None
+    ) -> None:
+        self._bulk, self._ledger, self._advance, self._folder = bulk, ledger, advance, folder
         self._names = defaultdict[str, dict[Hashable, list[str]]](dict)
         """For each label, the ledger's name for the stored node of each key."""
         self._unfinished: set[str] = set()
@@ -215,7 +210,9 @@ class _Sender:
     ) -> set[int]:
         """Return the positions of the rows that are left."""
         left, count = set(batch.positions), len(batch.positions)
-        if count and (properties := _as_json(batch.key | batch.properties)) is not None:
+        if count and (text := _as_json(batch.key | batch.properties)):
+            require_room(self._folder, len(text) + _ROW_BYTES * count)
+            properties = msgspec.json.decode(text, type=dict[str, Sequence[Any]])
             named = tuple(Names("", column) for column in names)
             rows = ColumnBatch(batch.positions, named, [labels] * count, properties)
             key = f"{self._ledger.import_id}:{file}"
@@ -229,7 +226,7 @@ class _Sender:
         return left
 
 
-def _as_json(columns: dict[str, list[Any]]) -> dict[str, Sequence[Any]] | None:
+def _as_json(columns: dict[str, list[Any]]) -> bytes | None:
     with suppress(TypeError, ValueError):
-        return msgspec.json.decode(to_json(columns), type=dict[str, Sequence[Any]])
+        return to_json(columns)
     return None

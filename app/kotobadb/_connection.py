@@ -18,6 +18,7 @@ if sys.platform == "win32":
 
 from kotoba_server.standalone.folder import CannotOpen, Endpoints
 from kotoba_server.standalone.openers import FolderOpener, MemoryOpener, OtherSettings
+from kotobadb._disk_room import require_room
 
 __all__ = ["OpenFailed", "OpenedConnection"]
 
@@ -38,7 +39,7 @@ class OpenedConnection(Connection):
         warn: Callable[[str], None],
     ) -> None:
         self._place = "in memory" if path is None else repr(os.fspath(path))
-        self._folder = None if path is None else os.path.realpath(os.path.expanduser(path))
+        self.folder = None if path is None else os.path.realpath(os.path.expanduser(path))
         with _public_errors(), self._naming_own_openers():
             opener = MemoryOpener(settings) if path is None else FolderOpener(path, settings, warn)
             super().__init__([opener.endpoints().http_url], opener.key, None, None, None)
@@ -50,7 +51,7 @@ class OpenedConnection(Connection):
         try:
             yield
         except OtherSettings as error:
-            if not (count := sum(other._folder == self._folder for other in list(_OPEN))):
+            if not (count := sum(other.folder == self.folder for other in list(_OPEN))):
                 raise
             calls = "1 call of open is" if count == 1 else f"{count} calls of open are"
             raise CannotOpen(
@@ -76,6 +77,8 @@ class OpenedConnection(Connection):
 
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:
         """Reword the server's advice: its options are keyword arguments of ``open`` here."""
+        if request.everywhere and isinstance(request.body, bytes):  # a batch of writes
+            require_room(self.folder, len(request.body))
         try:
             return super().ask(request, timeout_s)
         except ProblemError as error:

@@ -131,6 +131,16 @@ def test_a_killed_server_returns_with_its_settings_and_if_possible_its_ports(tmp
                 stranger.accept()
 
 
+def test_a_server_whose_liveness_file_is_deleted_is_replaced(tmp_path):
+    with kotobadb.open(tmp_path) as db:
+        db.cypher("CREATE ()")
+        (tmp_path / "IN_USE").unlink()
+        eventually(lambda: not servers_of(tmp_path), 60, "the exit")
+        db.cypher("CREATE ()")
+        assert count(db) == 2
+    assert "IN_USE was deleted" in (tmp_path / "kotoba-open/server.log").read_text()
+
+
 def listener_at(url):
     try:
         return socket.create_server(("127.0.0.1", httpx.URL(url).port))
