@@ -99,8 +99,9 @@ class SharedFolder:
 
     def hide_key_from_git(self) -> None:
         """Create a ``.gitignore``, unless the user has one, so that no commit publishes the key."""
-        with suppress(FileExistsError), (self.path / ".gitignore").open("x") as file:
-            file.write(f"/{self.key_file.name}\n/{_STATE}/\n")
+        with suppress(FileExistsError):
+            (path := self.path / ".gitignore").touch(0o600, exist_ok=False)
+            path.write_text(f"/{self.key_file.name}\n/{_STATE}/\n")
 
     @contextmanager
     def mutex(self, name: str = "mutex") -> Iterator[None]:
