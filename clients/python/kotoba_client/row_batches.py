@@ -10,6 +10,7 @@ from contextlib import suppress
 from datetime import date, time, timedelta
 from itertools import chain
 from math import isnan
+from types import NoneType
 from typing import Any, Final, NamedTuple
 
 from kotoba_client.array_values import Frame, to_python
@@ -119,6 +120,7 @@ def batches_of(
         positions, columns = order[start : start + size], frame.columns(start, start + size)
         reasons: dict[int, str] = {}
         cids = [_cids(end, columns[end.column], reasons) for end in ends]
+        columns = {name: _with_float_lists(values) for name, values in columns.items()}
         keys = {name: columns[name] for name in key or ()}
         if key is not None:
             _check_keys(positions, cids, keys, first_rows, reasons)
@@ -138,6 +140,19 @@ def _rows_per_batch(frame: Frame) -> int:
     sample = chain.from_iterable(frame.columns(0, _SAMPLE_ROWS).values())
     fitting = BATCH_ITEMS * min(len(frame), _SAMPLE_ROWS) // max(sum(map(items, sample)), 1)
     return max(min(fitting, BATCH_ROWS), 1)
+
+
+def _with_float_lists(values: list[Any]) -> list[Any]:
+    """Apply Cypher's rule for stored lists, so that operations and bulk loads store the same."""
+    return values if {list, tuple}.isdisjoint(map(type, values)) else list(map(_as_floats, values))
+
+
+def _as_floats(value: Any) -> Any:
+    """Turn the integers among a list's floats into floats, unless one would lose digits."""
+    if type(value) not in (list, tuple) or set(map(type, value)) - {NoneType} != {int, float}:
+        return value
+    is_exact = all(-(2**63) <= n < 2**63 and float(n) == n for n in value if type(n) is int)
+    return [n if n is None else float(n) for n in value] if is_exact else value
 
 
 def _cids(end: End, values: list[Any], reasons: dict[int, str]) -> list[str]:

@@ -7,7 +7,7 @@ from kotoba_client import Link, LoadIncomplete, Point, Temporal
 
 GOOD = [
     *(None, 0, 1, 1.0, -0.0, 2**63 - 1, 2.5, inf, nan, True, "", "é\n'`$x", b"\0\xff"),
-    *([], [1, 2], [1, 2.5], ["a", 1], [nan], [dt.date(2020, 1, 1)], Point(1, 2)),
+    *([], [1, 2], [1, 2.5], [2**53 + 1, 2.5], ["a", 1], [nan], [dt.date(2020, 1, 1)], Point(1, 2)),
     *(dt.date(2020, 2, 29), dt.datetime(2020, 1, 1, tzinfo=dt.UTC), Temporal("duration", "P1M")),
     Link("bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje"),
 ]

@@ -160,8 +160,8 @@ def test_an_upsert_changes_only_the_keys_that_a_dict_names(db, label, form, monk
         monkeypatch.setattr(batch_writes, "write_batch", None)
     else:
         monkeypatch.setattr(batch_writes.BatchWriter, "_as_statement", lambda *_: False)
-    changes = [{"a": 1}, {"b": np.nan}, {"a": None}, {}]
-    expected = "[(1, 0), (0, nan), (None, 0), (0, 0)]"
+    changes = [{"a": [1, 2.5]}, {"b": np.nan}, {"a": None}, {}]
+    expected = "[([1.0, 2.5], 0), (0, nan), (None, 0), (0, 0)]"
     ends = {"source": "id", "target": "id", "source_key": (label, "id"), "upsert": True}
     for load, find, options in (
         (db.load_nodes, db.find_nodes, {"key": "id"}),
