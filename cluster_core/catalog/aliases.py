@@ -12,6 +12,7 @@ could write to the new target at one server, and then read the old one at anothe
 
 import re
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -25,10 +26,11 @@ from cluster_core.catalog.credentials import (
     Credentials,
 )
 from cluster_core.catalog.database_table import DEFAULT_NAME, SYSTEM_NAME, folded
-from cluster_core.catalog.databases import Databases, not_found
+from cluster_core.catalog.databases import Databases, not_found, require_writable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, RetryError, TooLarge
+from cluster_core.replication.mode import Mode
 
 __all__ = ["Aliases"]
 
@@ -53,6 +55,16 @@ class Aliases:
         self._credentials = credentials
         self._databases = databases
         credentials.alias_validator = self._validator
+
+    def staged(self, credentials: CredentialTable, databases: Databases) -> Aliases:
+        """Return the aliases in a transaction's own tables, which validate each change at once."""
+        view = Aliases(self._meta, credentials, databases)
+
+        async def validator() -> Callable[[Alias], None]:
+            return partial(view._validate_in, self._meta.mode())
+
+        credentials.alias_validator = validator
+        return view
 
     # Lookups in the local copy, which may be stale.
 
@@ -146,10 +158,13 @@ class Aliases:
         return self._validate
 
     def _validate(self, alias: Alias) -> None:
-        if (mode := self._meta.leading()[1].mode).name in ("following", "fenced"):
-            raise mode.refusal()
-        if any(info.name == alias.name for info in self._databases.list(with_dropping=True)):
-            raise AlreadyExists("Database exists with that name")
+        self._validate_in(self._meta.leading()[1].mode, alias)
+
+    def _validate_in(self, mode: Mode, alias: Alias) -> None:
+        require_writable(mode)
+        if (namesake := self._databases.taken.get(alias.name)) is not None:
+            advice = "" if namesake.is_live else ", until its drop is committed and complete"
+            raise AlreadyExists(f"Database exists with that name{advice}")
         if alias.target in self.known or alias.target == SYSTEM_NAME:
             raise InvalidRequest(f"The target cannot be an alias, or `{SYSTEM_NAME}`")
         if (target := self._databases.find(alias.target)) is None:

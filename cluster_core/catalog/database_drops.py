@@ -4,7 +4,8 @@
    that applies this closes the database and deletes its replicas, leaders included.
 2. **Fence.** The row becomes ``dropped`` once the servers that have not confirmed their deletion
    are no quorum of any group. Only then is the name free. Otherwise servers with a stale catalog
-   could acknowledge a write, meant for a new database of that name, in the old one.
+   could acknowledge a write, meant for a new database of that name, in the old one. If the row has
+   a successor (``database_batches.py``), the same entry creates it.
 3. **Release.** The row is deleted once every member has confirmed. Only then are the group numbers
    free.
 
@@ -21,18 +22,23 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo, DatabaseRow, Quorum
+from cluster_core.catalog.database_table import (
+    DatabaseId,
+    DatabaseInfo,
+    DatabaseRow,
+    DatabaseTable,
+    Quorum,
+)
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.scheduling.deadlines import Ticker, within
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
+from cluster_core.common.types import GroupId, NodeId, name_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.storage import keys
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["DatabaseDrops"]
@@ -54,6 +60,9 @@ class DatabaseDrops:
     ``follow()`` removes the local replicas of dropped groups, and ``holds(group)`` is true while
     one is left.
     """
+
+    add_row: Callable[[DatabaseTable, NodeId, str, int], DatabaseRow]
+    """Set to ``Databases.add_row``."""
 
     def __init__(
         self,
@@ -118,22 +127,23 @@ class DatabaseDrops:
         With ``revokes``, the same entry revokes the grants on the name. A standby's mirror and an
         abandoned restore keep them, since they are meant for the next copy.
         """
-        first = dict(row.first_tables())
-        tables = {group: self._placements.newest(evaluation, group) for group in first}
-        quorums = {_quorum(table, first[group]) for group, table in tables.items()}
-        counters = self._table.counters
-        next_replica = max(counters.next_replica, *(table.next_id for table in tables.values()))
-        draft = self._placements.draft_row(
-            replica,
-            row.info.id,
-            DatabaseRow(replace(row.info, state="dropping"), quorums=tuple(sorted(quorums))),
-            replace(counters, next_replica=next_replica),
-        )
-        for group in tables:
-            draft.delete(keys.placement(META_GROUP, group))
+        table = self._table.copy()
+        rows = {row.info.id: self.dropping_row(evaluation, row, table)}
+        draft = self._placements.draft_rows(replica, rows, table.counters)
         if revokes:
             self._credentials.revoke_database(draft, evaluation, row.info.name)
         await self._meta.propose(replica, draft)
+
+    def dropping_row(
+        self, evaluation: Evaluation, row: DatabaseRow, copy: DatabaseTable
+    ) -> DatabaseRow:
+        """Return the row of step 1, and advance the counters in a ``copy`` of the table."""
+        first = dict(row.first_tables())
+        tables = {group: self._placements.newest(evaluation, group) for group in first}
+        quorums = {_quorum(table, first[group]) for group, table in tables.items()}
+        next_replica = max(copy.counters.next_replica, *(it.next_id for it in tables.values()))
+        copy.counters = replace(copy.counters, next_replica=next_replica)
+        return DatabaseRow(replace(row.info, state="dropping"), quorums=tuple(sorted(quorums)))
 
     async def advance(self, database: DatabaseId) -> list[NodeId]:
         """Take the steps that are possible, and return the servers that step 2 waits for."""
@@ -184,13 +194,18 @@ class DatabaseDrops:
         row = self._table.retired.get(database)
         if row is None:
             return
+        rows: dict[DatabaseId, DatabaseRow | None]
         if self._is_deleted_everywhere(database):
-            draft = self._placements.draft_row(replica, database, None)
+            rows = {database: None}
         elif row.info.state == "dropping" and not self._awaited(row):
-            dropped = DatabaseRow(replace(row.info, state="dropped"))
-            draft = self._placements.draft_row(replica, database, dropped)
+            rows = {database: DatabaseRow(replace(row.info, state="dropped"))}
         else:
             return
+        table = self._table.copy() if row.successor else self._table
+        if row.successor:
+            successor = self.add_row(table, self._router.node_id, row.info.name, row.successor)
+            rows[successor.info.id] = successor
+        draft = self._placements.draft_rows(replica, rows, table.counters)
         self._clear_catalog_keys(draft, database)
         await self._meta.propose(replica, draft)
 

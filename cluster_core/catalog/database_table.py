@@ -96,6 +96,8 @@ class DatabaseRow(msgspec.Struct, array_like=True, frozen=True):
     """One for each partition, while the database is live."""
     quorums: tuple[Quorum, ...] = ()
     """Those that a drop must break."""
+    successor: int = 0
+    """The partitions of the database that takes the name once the drop frees it, if any."""
 
     def first_tables(self) -> Iterator[tuple[GroupId, GroupTable]]:
         """Yield the table with which each group of a live database was founded."""
@@ -154,6 +156,13 @@ class DatabaseTable:
         """The database of each group number that is taken, in any state."""
         self.retired: dict[DatabaseId, DatabaseRow] = {}
         """The rows that are not live."""
+
+    def copy(self) -> DatabaseTable:
+        table = DatabaseTable(self.default.partitions)
+        table.counters = self.counters
+        for row in self.rows.values():
+            table.add(row)
+        return table
 
     def discard(self, database: DatabaseId) -> None:
         row = self.rows.pop(database, None)

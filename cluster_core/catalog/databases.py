@@ -18,7 +18,7 @@ timestamp. A drop names the id, so it cannot hit a successor of the same name.
 
 import asyncio
 import builtins
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Annotated, Final
 
@@ -31,9 +31,11 @@ from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import (
     DEFAULT_NAME,
     SYSTEM_NAME,
+    Counters,
     DatabaseId,
     DatabaseInfo,
     DatabaseRow,
+    DatabaseTable,
     Founders,
     LiveState,
     folded,
@@ -57,6 +59,7 @@ from cluster_core.errors import (
 from cluster_core.raft import Role
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Method
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.topology.placement.layout import Wanted
@@ -71,7 +74,12 @@ __all__ = [
     "DatabaseInfo",
     "DatabaseNotFound",
     "Databases",
+    "PartitionCount",
     "not_found",
+    "require_creatable",
+    "require_droppable",
+    "require_no_alias",
+    "require_writable",
 ]
 
 
@@ -93,6 +101,8 @@ FOUND_TIMEOUT_S: Final = 0.3
 
 LISTING_WAIT_S: Final = 1.0
 
+PartitionCount = Annotated[int, msgspec.Meta(ge=1, le=PARTITIONS_MAX)]
+
 
 class DatabaseNotFound(NotFound):
     """Bolt has a status code for this, as for :class:`DatabaseExists`."""
@@ -109,7 +119,7 @@ class _Create(msgspec.Struct, array_like=True, frozen=True):
     """``requested_at`` and the sender identify the request, so that it may be repeated."""
 
     name: str
-    partition_count: Annotated[int, msgspec.Meta(ge=1, le=PARTITIONS_MAX)]
+    partition_count: PartitionCount
     state: LiveState
     requested_at: Timestamp
 
@@ -170,6 +180,7 @@ class Databases:
         self.default: Final = self._table.default
         self.creation_guards: Final[builtins.list[Callable[[str, Evaluation], None]]] = []
         """Called at the meta leader, in the turn that proposes a creation. Each may refuse it."""
+        drops.add_row = self.add_row
         meta.serve(_CREATE, self._serve_create)
         meta.serve(_SET_STATE, self._serve_set_state)
         meta.serve(_DROP, self._serve_drop)
@@ -203,6 +214,22 @@ class Databases:
         self._placements.refresh()
         found = (info for info in self._table.named.values() if with_dropping or info.is_live)
         return sorted(found, key=lambda info: info.id)
+
+    @property
+    def taken(self) -> Mapping[str, DatabaseInfo]:
+        """The databases by name, with those that are being dropped."""
+        self._placements.refresh()
+        return self._table.named
+
+    @property
+    def version(self) -> int:
+        """It grows with every change of a row."""
+        self._placements.refresh()
+        return self._table.counters.version
+
+    @property
+    def next_id(self) -> DatabaseId:
+        return self._table.counters.next_id
 
     def was_dropped(self, database: DatabaseId) -> bool:
         """True if the id is known to be dead, as opposed to live or too new for this server."""
@@ -273,13 +300,31 @@ class Databases:
         dropped, or OutcomeUnknown. A drop that has begun is completed even then. A standby drops
         only with ``in_any_mode``. An alias prevents the drop, unless ``drops_aliases``.
         """
-        if folded(name) in (DEFAULT_NAME, SYSTEM_NAME):
-            raise _invalid("name", f"the database `{folded(name)}` cannot be dropped")
+        require_droppable(name)
         await self.catch_up_for_lookup(deadline)
         info = self._table.named.get(folded(name))
         if info is None:
             raise not_found(name)
-        request = _Drop(info.id, in_any_mode, drops_aliases)
+        if self._table.rows[info.id].successor:  # the name now means that one
+            await self.complete_drop(info, deadline)
+            return await self.drop(
+                name, deadline, in_any_mode=in_any_mode, drops_aliases=drops_aliases
+            )
+        await self._drop(info, _Drop(info.id, in_any_mode, drops_aliases), deadline)
+        return replace(info, state="dropped")
+
+    async def complete_drop(self, info: DatabaseInfo, deadline: float) -> None:
+        """Wait as :meth:`drop` does, for a drop that has begun."""
+        await self._drop(info, _Drop(info.id, False), deadline)
+
+    async def await_start(self, name: str, deadline: float) -> None:
+        """Wait as :meth:`create` does, for a creation that is committed."""
+        await self.catch_up(deadline)
+        info, replica = self.find(name), self._meta.replica
+        if info is not None and replica is not None:
+            await self._await_leaders(_Created(info, replica.applied), deadline)
+
+    async def _drop(self, info: DatabaseInfo, request: _Drop, deadline: float) -> None:
         awaited: builtins.list[NodeId] = []
 
         async def attempt() -> None:
@@ -294,7 +339,6 @@ class Databases:
             if awaited:
                 raise OutcomeUnknown(self._drops.explain(info, awaited)) from None
             raise
-        return replace(info, state="dropped")
 
     async def _repeat[T](self, attempt: Callable[[], Awaitable[T]], deadline: float) -> T:
         """Repeat an idempotent request while its outcome is unknown."""
@@ -367,7 +411,7 @@ class Databases:
         """
         replica, evaluation = self._meta.leading()
         if not is_mirror:
-            _require_writable(evaluation)
+            require_writable(evaluation.mode)
         request = _Create(name, partition_count, "restoring", self._clock.now())
         row = self._new_row(self._router.node_id, request, evaluation, is_mirror=is_mirror)
         return row.info, self._draft_new(replica, row)
@@ -394,12 +438,8 @@ class Databases:
         return _Created(row.info, draft.index)
 
     def _draft_new(self, replica: Replica, row: DatabaseRow) -> Draft:
-        counters = replace(
-            self._table.counters,
-            next_id=row.info.id + 1,
-            next_group=row.info.partitions.groups.stop,
-        )
-        return self._placements.draft_row(replica, row.info.id, row, counters)
+        counters = _counters_after(row, self._table.counters)
+        return self._placements.draft_rows(replica, {row.info.id: row}, counters)
 
     def _is_created_by(self, info: DatabaseInfo, peer: NodeId, request: _Create) -> bool:
         row = self._table.rows.get(info.id)
@@ -408,37 +448,40 @@ class Databases:
     def _new_row(
         self, peer: NodeId, request: _Create, evaluation: Evaluation, *, is_mirror: bool = False
     ) -> DatabaseRow:
-        name, named = valid_name(request.name), self._table.named
+        name = valid_name(request.name)
         if request.state == "online":
-            _require_writable(evaluation)
-        if name in named:
-            raise _exists(named[name])
-        if not is_mirror and any(alias.name == name for alias in self.aliases()):
-            raise AlreadyExists(f"an alias `{name}` exists")
+            require_writable(evaluation.mode)
+        is_alias = not is_mirror and any(alias.name == name for alias in self.aliases())
+        require_creatable(name, request.partition_count, self._table.named, is_alias)
         for guard in () if is_mirror else self.creation_guards:
             guard(name, evaluation)
-        if len(named) >= DATABASES_MAX:
-            raise _invalid("name", f"a cluster has at most {DATABASES_MAX:,} databases")
-        used = sum(info.partitions.count for info in named.values())
-        if used + request.partition_count > ALL_PARTITIONS_MAX:
-            raise _invalid(
-                "partitions",
-                f"all databases together have at most {ALL_PARTITIONS_MAX:,} partitions, "
-                f"and {used:,} exist",
-            )
-        counters, partitions = self._table.counters, self._allocate(request.partition_count)
-        info = DatabaseInfo(counters.next_id, name, request.state, partitions, request.requested_at)
+        return self._allocated(self._table, peer, replace(request, name=name))
+
+    def add_row(
+        self, copy: DatabaseTable, creator: NodeId, name: str, partition_count: int
+    ) -> DatabaseRow:
+        """Add a new database to a ``copy`` of the table, and return its row."""
+        request = _Create(name, partition_count, "online", self._clock.now())
+        copy.add(row := self._allocated(copy, creator, request))
+        copy.counters = _counters_after(row, copy.counters)
+        return row
+
+    def _allocated(self, table: DatabaseTable, peer: NodeId, request: _Create) -> DatabaseRow:
+        counters, partitions = table.counters, self._allocate(table, request.partition_count)
+        info = DatabaseInfo(
+            counters.next_id, request.name, request.state, partitions, request.requested_at
+        )
         places = self._place(partitions.groups)
         founders = tuple(Founders(wanted.nodes, len(wanted.voters)) for wanted in places)
         return DatabaseRow(info, peer, counters.next_replica, founders)
 
-    def _allocate(self, count: int) -> Partitions:
+    def _allocate(self, table: DatabaseTable, count: int) -> Partitions:
         """Find ``count`` consecutive free group numbers, after the last ones if possible."""
         lowest = self.default.partitions.groups.stop
-        for start in (max(lowest, self._table.counters.next_group), lowest):
+        for start in (max(lowest, table.counters.next_group), lowest):
             first = start
             for group in range(start, GROUP_MAX + 1):
-                if group in self._table.owners:
+                if group in table.owners:
                     first = group + 1
                 elif group - first + 1 == count:
                     return Partitions(first - FIRST_PARTITION_GROUP, count)
@@ -454,39 +497,65 @@ class Databases:
             await confirm(replica)
             raise NotFound("the database was dropped")
         row = replace(row, info=replace(row.info, state=request.state))
-        await self._meta.propose(replica, self._placements.draft_row(replica, request.id, row))
+        await self._meta.propose(replica, self._placements.draft_rows(replica, {request.id: row}))
 
     async def _serve_drop(self, peer: NodeId, request: _Drop) -> builtins.list[NodeId]:
         """Begin or continue a drop. Returns the servers that it still waits for."""
         replica, evaluation = await self._placements.leading()
         row = self._table.rows.get(request.id)
         if row is not None and row.info.is_live:
-            if not request.in_any_mode:
-                await _refusing(replica, evaluation)
-            aliases = [alias.name for alias in self.aliases() if alias.target == row.info.name]
-            if aliases and not request.drops_aliases:
+            try:
+                if not request.in_any_mode:
+                    require_writable(evaluation.mode)
+                if not request.drops_aliases:
+                    require_no_alias(row.info.name, self.aliases())
+            except KotobaError:
                 await confirm(replica)
-                raise _invalid(
-                    "name",
-                    f"the database `{row.info.name}` has the alias `{min(aliases)}`: drop its "
-                    "aliases first, or use DROP DATABASE with CASCADE ALIASES",
-                )
+                raise
             await self._drops.begin(replica, evaluation, row, revokes=True)
         return await self._drops.advance(request.id)
 
 
-async def _refusing(replica: Replica, evaluation: Evaluation) -> None:
-    """As :func:`_require_writable`, with confirmed leadership. It yields only if it raises."""
-    try:
-        _require_writable(evaluation)
-    except KotobaError:
-        await confirm(replica)
-        raise
+def require_writable(mode: Mode) -> None:
+    if mode.name in ("following", "fenced"):
+        raise mode.refusal()
 
 
-def _require_writable(evaluation: Evaluation) -> None:
-    if evaluation.mode.name in ("following", "fenced"):
-        raise evaluation.mode.refusal()
+def require_creatable(
+    name: str, partition_count: int, named: Mapping[str, DatabaseInfo], is_alias: bool
+) -> None:
+    """Raise an error unless the name is free, and there is room beside the databases ``named``."""
+    if name in named:
+        raise _exists(named[name])
+    if is_alias:
+        raise AlreadyExists(f"an alias `{name}` exists")
+    if len(named) >= DATABASES_MAX:
+        raise _invalid("name", f"a cluster has at most {DATABASES_MAX:,} databases")
+    used = sum(info.partitions.count for info in named.values())
+    if used + partition_count > ALL_PARTITIONS_MAX:
+        raise _invalid(
+            "partitions",
+            f"all databases together have at most {ALL_PARTITIONS_MAX:,} partitions, "
+            f"and {used:,} exist",
+        )
+
+
+def require_droppable(name: str) -> None:
+    if folded(name) in (DEFAULT_NAME, SYSTEM_NAME):
+        raise _invalid("name", f"the database `{folded(name)}` cannot be dropped")
+
+
+def require_no_alias(database: str, aliases: Iterable[Alias]) -> None:
+    if names := [alias.name for alias in aliases if alias.target == database]:
+        raise _invalid(
+            "name",
+            f"the database `{database}` has the alias `{min(names)}`: drop its aliases first, or "
+            "use DROP DATABASE with CASCADE ALIASES",
+        )
+
+
+def _counters_after(row: DatabaseRow, counters: Counters) -> Counters:
+    return replace(counters, next_id=row.info.id + 1, next_group=row.info.partitions.groups.stop)
 
 
 def _if_live(info: DatabaseInfo | None) -> DatabaseInfo | None:

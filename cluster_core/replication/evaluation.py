@@ -384,7 +384,7 @@ class Evaluation:
             self.constraints, labels, constraints_by_label(affected.values())
         )
         for one in changed if self.group == META_GROUP else ():
-            if one.name and one.state < IndexState.DROPPING:
+            if one.name and one.state < IndexState.DROPPING and one.builder is None:
                 self.index_names[one.name] = one.id
             elif self.index_names.get(one.name) == one.id:
                 del self.index_names[one.name]

@@ -50,7 +50,7 @@ class _Summary(NamedTuple):
     """The facts of a database's applied catalog that decide its duties."""
 
     is_changing: bool
-    """A restore is under way, or an index is being built or dropped."""
+    """A restore is under way, or an index is being built or dropped, or is provisional."""
     ready_indexes: list[int]
     has_searches: bool
     turn: int
@@ -155,8 +155,10 @@ class DatabaseUpkeep:
 
     def _summarize(self, meta: Replica, database: int) -> _Summary:
         engine, own = self._server.engine, self._databases.opened.get(database)
-        definitions = own.indexes.known() if own else read_definitions(engine, META_GROUP, database)
-        ready = [index.id for index in definitions if index.state is IndexState.READY]
+        definitions = (
+            own.indexes.cache().all() if own else read_definitions(engine, META_GROUP, database)
+        )
+        ready = [it.id for it in definitions if it.state is IndexState.READY and not it.builder]
         job = meta.state(JOB, database)
         mode = meta.catalogs.mode(database)
         summary = self._summaries[database] = _Summary(

@@ -45,10 +45,11 @@ from cluster_core.errors import (
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Codec, Method
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
-__all__ = ["ACCOUNTS_BYTES_MAX", "ASK_TIMEOUT_S", "CredentialTable", "Table", "size_of"]
+__all__ = ["ACCOUNTS_BYTES_MAX", "ASK_TIMEOUT_S", "CredentialTable", "Swap", "Table", "size_of"]
 
 log = logging.getLogger("kotoba.keys")
 
@@ -80,7 +81,7 @@ class Table(msgspec.Struct, array_like=True, frozen=True):
         return Credentials(self.keys, self.accounts)
 
 
-class _Swap(msgspec.Struct, array_like=True, frozen=True):
+class Swap(msgspec.Struct, array_like=True, frozen=True):
     """Replace the accounts if the table still has this version."""
 
     version: int
@@ -98,7 +99,7 @@ _decode_table: Final = msgspec.msgpack.Decoder(Table).decode
 
 _NEWEST: Final = Method("keys.table", Codec.unsigned(8), Codec.optional(Table))
 _KNOWN: Final = Method("keys.known", Codec.unsigned(8), Codec.optional(Table))
-_SWAP: Final = Method("accounts.swap", _Swap, Codec.optional(Table))
+_SWAP: Final = Method("accounts.swap", Swap, Codec.optional(Table))
 
 
 class CredentialTable:
@@ -137,7 +138,8 @@ class CredentialTable:
         self._started = asyncio.get_running_loop().time()
         self._current_at: float | None = None
         """An event-loop time before which every committed change is in ``_table``."""
-        self._swapping = asyncio.Lock()
+        self.swapping: Final = asyncio.Lock()
+        """Held from reading the table until its swap, so that local commands do not collide."""
         self.enforcers: Final[list[Callable[[Principals], None]]] = []
         """Each ends the work that has lost its privileges. It is called after each change, and
         periodically for work that was authorized just before one, or whose key has expired.
@@ -168,6 +170,11 @@ class CredentialTable:
         """True if the table is recent enough to authenticate requests."""
         self._refresh()
         return self._is_current()
+
+    @property
+    def version(self) -> int:
+        self._refresh()
+        return self._table.version
 
     def alias_epoch(self) -> int:
         """Return a number that grows whenever the local copy may have passed an alias's switch."""
@@ -271,19 +278,42 @@ class CredentialTable:
 
         ``change`` runs again whenever another change came first, so one of them always succeeds.
         """
-        async with self._swapping:
+        async with self.swapping:
             while True:
-                before = await self.read(deadline)
-                swap = _Swap(self._table.version, change(before))
-                if swap.accounts == self.listed_accounts:
+                accounts = change(await self.read(deadline))
+                if accounts == self.listed_accounts:
                     return False
-                if self.stays_open and (swap.accounts.users or self._table.inert_users):
-                    swap = _Swap(
-                        swap.version, replace(swap.accounts, users=()), swap.accounts.users
-                    )
-                if (table := await self._meta.ask(_SWAP, swap, deadline)) is not None:
-                    self.learn(table)
+                if await self.swap(self._swap_to(accounts), deadline):
                     return True
+
+    def _swap_to(self, accounts: Accounts) -> Swap:
+        if self.stays_open and (accounts.users or self._table.inert_users):
+            return Swap(self._table.version, replace(accounts, users=()), accounts.users)
+        return Swap(self._table.version, accounts)
+
+    async def swap(self, swap: Swap, deadline: float) -> bool:
+        """Commit ``swap``, or return False if the table has another version."""
+        table = await self._meta.ask(_SWAP, swap, deadline)
+        self.learn(table)
+        return table is not None
+
+    @staticmethod
+    def _swapped(table: Table, swap: Swap, validate: Callable[[Alias], None] | None) -> Credentials:
+        """Return the credentials after ``swap``, or raise the reason why it is not allowed."""
+        if validate is not None:
+            for alias in sorted({*swap.accounts.aliases} - {*table.accounts.aliases}):
+                validate(alias)
+        after = Credentials(table.keys, swap.accounts)
+        _require_allowed(table.credentials, after)
+        if swap.inert_users:
+            before = replace(table.accounts, users=table.inert_users)
+            _require_room(before, replace(swap.accounts, users=swap.inert_users))
+        return after
+
+    def _require_own(self, before: Accounts, after: Accounts) -> None:
+        """Like the leader's check on a standby, by the local replica."""
+        if (replica := self._meta.replica) is not None:
+            _require_borrowed_unchanged(replica.mode, replica.get, before, after)
 
     # At the meta leader.
 
@@ -294,26 +324,33 @@ class CredentialTable:
         await confirm(replica)
         return _unless_known(table, version)
 
-    async def _serve_swap(self, peer: NodeId, swap: _Swap) -> Table | None:
+    async def _serve_swap(self, peer: NodeId, swap: Swap) -> Table | None:
         validate = await self.alias_validator() if swap.accounts.aliases else None
 
         def swapped(table: Table) -> tuple[None, Credentials]:
             if table.version != swap.version:
                 raise _Outdated("the credentials have changed")
-            if validate is not None:
-                for alias in sorted({*swap.accounts.aliases} - {*table.accounts.aliases}):
-                    validate(alias)
-            after = Credentials(table.keys, swap.accounts)
-            _require_allowed(table.credentials, after)
-            if swap.inert_users:
-                before = replace(table.accounts, users=table.inert_users)
-                _require_room(before, replace(swap.accounts, users=swap.inert_users))
-            return None, after
+            return None, self._swapped(table, swap, validate)
 
         try:
             return (await self.commit(swapped, swap.inert_users))[1]
         except _Outdated:
             return None
+
+    def accepts(self, evaluation: Evaluation, swap: Swap) -> bool:
+        """Return False if ``swap`` is outdated. Raises if it is not allowed, apart from aliases."""
+        table = self._newest(evaluation)
+        if table.version == swap.version:
+            self._swapped(table, swap, None)
+        return table.version == swap.version
+
+    def swap_in(self, draft: Draft, evaluation: Evaluation, swap: Swap) -> Table:
+        """Make an accepted ``swap`` part of ``draft``, and return the table after it."""
+        before = self._newest(evaluation)
+        if (swap.accounts, swap.inert_users) == (before.accounts, before.inert_users):
+            return before
+        after = Credentials(before.keys, swap.accounts)
+        return _write(draft, evaluation, before, after, swap.inert_users)
 
     async def commit[T](
         self,
@@ -325,7 +362,9 @@ class CredentialTable:
         before = self._newest(evaluation)
         try:
             result, after = change(before)
-            _require_borrowed_unchanged(evaluation, before.accounts, after.accounts)
+            _require_borrowed_unchanged(
+                evaluation.mode, evaluation.plain, before.accounts, after.accounts
+            )
         except KotobaError:
             await confirm(replica)
             raise
@@ -436,13 +475,14 @@ def _require_room(before: Accounts, after: Accounts) -> None:
         )
 
 
-def _require_borrowed_unchanged(evaluation: Evaluation, before: Accounts, after: Accounts) -> None:
+def _require_borrowed_unchanged(
+    mode: Mode, get: Callable[[bytes], bytes | None], before: Accounts, after: Accounts
+) -> None:
     """Refuse a change that a standby's next poll of its primary would undo."""
-    mode = evaluation.mode
     if mode.name != "following":
         return
     old, new = before.by_label(), after.by_label()
-    borrowed = (evaluation.plain(_BORROWED_KEY) or b"").decode().split()
+    borrowed = (get(_BORROWED_KEY) or b"").decode().split()
     if any(old.get(label) != new.get(label) for label in borrowed):
         raise ReadOnly(
             f"this cluster is a standby of {mode.source or 'another'}, and mirrors its users, "

@@ -19,6 +19,7 @@ retries under overload never throttle the right password.
 import asyncio
 import os
 from collections import OrderedDict
+from copy import copy
 from hashlib import blake2b
 from hmac import compare_digest
 from ipaddress import IPv6Address
@@ -97,6 +98,12 @@ class Logins:
         """Attempts that are being hashed. A pool that opens many connections causes one hash."""
         self._by_name = _Buckets(FAILURES_PER_NAME)
         self._by_source = _Buckets(FAILURES_PER_SOURCE)
+
+    def of(self, table: CredentialTable) -> Logins:
+        """Return a view that checks against ``table``, and shares the throttling."""
+        view = copy(self)
+        view._table = table
+        return view
 
     async def log_in(
         self, name: str, password: str, host: str, *, may_be_old: bool = False

@@ -13,7 +13,9 @@ import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from copy import copy
 from dataclasses import dataclass
+from functools import partial
 from hashlib import sha256
+from operator import call
 from typing import Final
 
 from msgspec import UNSET, UnsetType
@@ -132,12 +134,14 @@ class Users:
     def __init__(
         self, table: CredentialTable, hasher: PasswordHasher, random: Random, cost: int
     ) -> None:
-        self.logins: Final = Logins(table, hasher, cost)
+        self.logins = Logins(table, hasher, cost)
         self._table = table
         self._hasher = hasher
         self._random = random
         self._cost = cost
         self._check: Callable[[Accounts, Accounts], None] | None = None
+        self._hashes: dict[str, PasswordHash] | None = None
+        self._once_committed: Callable[[Callable[[], None]], None] = call
 
     def checked_by(self, check: Callable[[Accounts, Accounts], None]) -> Users:
         """Return a view that passes the accounts before and after each change to ``check``.
@@ -146,6 +150,21 @@ class Users:
         """
         view = copy(self)
         view._check = check
+        return view
+
+    def staged(
+        self,
+        table: CredentialTable,
+        hashes: dict[str, PasswordHash],
+        defer: Callable[[Callable[[], None]], None],
+    ) -> Users:
+        """Return a view for one command of a transaction, which has its own ``table``.
+
+        It keeps its hash in ``hashes``, and passes what must follow the commit to ``defer``.
+        """
+        view = copy(self)
+        view.logins = self.logins.of(table)
+        view._table, view._hashes, view._once_committed = table, hashes, defer
         return view
 
     # Listings.
@@ -198,11 +217,11 @@ class Users:
 
         is_changed = await self._change(create, deadline)
         if is_first:
-            log.warning("the first user, %s, is an admin; requests now need credentials", name)
+            self._warn("the first user, %s, is an admin; requests now need credentials", name)
             if client is not None and client.principal is UNRESTRICTED:
                 self._continue_as(client, name, hashed)
         elif is_changed and self._table.stays_open:
-            log.warning("the user %s protects nothing, because this server stays open", name)
+            self._warn("the user %s protects nothing, because this server stays open", name)
         return is_changed
 
     async def alter_user(
@@ -419,10 +438,19 @@ class Users:
 
     async def _hash(self, password: str, client: ClientInfo | None) -> PasswordHash:
         require_valid_password(password)
-        salt = self._random.randbytes(SALT_BYTES)
-        return await self._hasher.hash(password, salt, self._cost, source_of(_host_of(client)))
+        hashes = {} if self._hashes is None else self._hashes
+        if password not in hashes:
+            salt, source = self._random.randbytes(SALT_BYTES), source_of(_host_of(client))
+            hashes[password] = await self._hasher.hash(password, salt, self._cost, source)
+        return hashes[password]
+
+    def _warn(self, message: str, name: str) -> None:
+        self._once_committed(partial(log.warning, message, name))
 
     def _continue_as(self, client: ClientInfo, name: str, password: PasswordHash) -> None:
+        self._once_committed(partial(self._log_in_again, client, name, password))
+
+    def _log_in_again(self, client: ClientInfo, name: str, password: PasswordHash) -> None:
         principal = self._table.principals(may_be_old=True).of_user(name)
         if principal is not None and principal.password_id == password.salt:
             client.principal = principal

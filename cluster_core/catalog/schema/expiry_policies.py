@@ -32,11 +32,11 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.router import Router, confirm
 
-__all__ = ["ExpiryPolicies", "policies_of", "set_policies_in"]
+__all__ = ["APPLIED_WAIT_S", "ExpiryPolicies", "policies_of", "set_policies_in"]
 
 log = logging.getLogger("kotoba.expiry")
 
-_APPLIED_WAIT_S: Final = 0.5
+APPLIED_WAIT_S: Final = 0.5
 """A change waits so long for the local catalog, which the client's next statement reads."""
 
 
@@ -65,11 +65,23 @@ class ExpiryPolicies:
 
     async def change(self, index: int, after_ms: int | None, deadline: float) -> None:
         """Set the policy of a ready index, or remove it with None. Raises NotFound."""
-        zoneless = after_ms is not None and self._router.cluster_version() >= V0_10_ZONELESS_EXPIRY
-        changed = await self._meta.ask(_CHANGE, _Change(index, after_ms, zoneless), deadline)
-        until = within(_APPLIED_WAIT_S)
+        change = _Change(index, after_ms, self._is_zoneless(after_ms))
+        changed = await self._meta.ask(_CHANGE, change, deadline)
+        until = within(APPLIED_WAIT_S)
         while self._indexes.cache().by_id.get(index) != changed and now() < until:  # noqa: ASYNC110
             await asyncio.sleep(APPLIED_POLL_S)
+
+    def _is_zoneless(self, after_ms: int | None) -> bool:
+        return after_ms is not None and self._router.cluster_version() >= V0_10_ZONELESS_EXPIRY
+
+    def with_policy(self, index: IndexDefinition, after_ms: int | None) -> IndexDefinition:
+        """Return ``index`` as :meth:`change` would leave it."""
+        zoneless = self._is_zoneless(after_ms)
+        return replace(index, expires_after_ms=after_ms, expires_zoneless=zoneless)
+
+    def log_policy(self, index: IndexDefinition) -> None:
+        policy = "removed" if index.expires_after_ms is None else f"{index.expires_after_ms} ms"
+        log.info("the expiry policy of %r in %s is %s", name_of(index), self._name, policy)
 
     async def statuses(self, deadline: float) -> dict[int, ExpiryStatus]:
         group = self._router.partitions.groups[0]
@@ -90,8 +102,7 @@ class ExpiryPolicies:
         index = replace(index, expires_after_ms=change.after_ms, expires_zoneless=change.zoneless)
         draft.amend(index)
         await self._meta.propose(replica, draft)
-        policy = "removed" if change.after_ms is None else f"{change.after_ms} ms"
-        log.info("the expiry policy of %r in %s is %s", name_of(index), self._name, policy)
+        self.log_policy(index)
         return index
 
 

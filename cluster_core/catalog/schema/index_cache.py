@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 
 from cluster_core.graph.indexes.definitions import (
+    Builder,
     IndexDefinition,
     Indexes,
     IndexState,
@@ -30,6 +31,8 @@ class IndexCache:
         """The ids of the unique indexes on relationship types."""
         self.searches: dict[str, IndexDefinition] = {}
         """The search indexes by name, except those that are being dropped."""
+        self.provisional: dict[int, Builder] = {}
+        """The builders of the provisional constraints, by id."""
         self._by_label: dict[str, dict[int, IndexDefinition]] = {}
         self._maintained: tuple[Indexes, UniqueIndexes] = ({}, {})
         self._fingerprint = 0
@@ -70,6 +73,8 @@ class IndexCache:
             self.unique_on_edges.add(definition.id)
         if definition.search is not None and definition.state < IndexState.DROPPING:
             self.searches[name_of(definition)] = definition
+        if definition.builder is not None and definition.state < IndexState.DROPPING:
+            self.provisional[definition.id] = definition.builder
         if definition.state is not IndexState.READY:
             self.changing[definition.id] = definition
         self._note_change(definition)
@@ -79,6 +84,7 @@ class IndexCache:
         if definition is None:
             return
         self.changing.pop(index, None)
+        self.provisional.pop(index, None)
         self.unique_on_edges.discard(index)
         if definition.search is not None and self.searches.get(name_of(definition)) is definition:
             del self.searches[name_of(definition)]

@@ -51,7 +51,9 @@ __all__ = [
     "APPLIED_POLL_S",
     "LAST_INDEX_STATE",
     "IndexTable",
+    "checked_model",
     "declare_in",
+    "declare_one",
     "drop_in",
     "path_of",
     "require_room_for",
@@ -190,15 +192,25 @@ class IndexTable:
         return self._meta.replica is not None
 
     def known(self) -> tuple[IndexDefinition, ...]:
-        """Return all local definitions: the same object until they change."""
-        return self.cache().all()
+        """Return the local definitions, without the provisional ones.
+
+        While there are none of those, it is the same object until they change.
+        """
+        cache = self.cache()
+        return tuple(_committed(cache.all())) if cache.provisional else cache.all()
+
+    def require_open(self) -> None:
+        """Raise the refusal of the database's mode, as this server knows it."""
+        if (mode := self._meta.mode()).name != "open":
+            raise mode.refusal()
 
     def ready_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that reads may use at or above their ``since``."""
         return [
             one
             for one in self.cache().on(labels)
-            if one.state is IndexState.READY and (has_node_keys(one) or not is_constraint(one))
+            if one.state is IndexState.READY and one.builder is None
+            if has_node_keys(one) or not is_constraint(one)
         ]
 
     def scannable_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
@@ -213,14 +225,14 @@ class IndexTable:
         Asks the meta leader if the index is not known to be ready here.
         """
         wanted = (label, tuple(sorted(names)))
-        found = _unique_among(self.cache().on([label]), wanted)
+        found = _unique_among(_committed(self.cache().on([label])), wanted)
         if found is None or found.state is not IndexState.READY:
             found = _unique_among(await self.newest(deadline, label), wanted)
         return found
 
     async def current(self, declared: IndexDefinition, deadline: float) -> IndexDefinition | None:
         """Return the meta leader's definition of an index, or None if it has been dropped."""
-        on_label = await self.newest(deadline, declared.label)
+        on_label = await self._newest(deadline, declared.label)
         alive = (one for one in on_label if one.state < IndexState.DROPPING)
         return next((one for one in alive if one.id == declared.id), None)
 
@@ -253,11 +265,8 @@ class IndexTable:
 
         Raises InvalidRequest for names that no entity can have, and TooLarge at ``indexes_max``.
         """
-        if kind != "lookup":
-            for one in (label,) if search is None else search.labels:
-                _check_names(one, names, self._config.limits)
         change = msgspec.structs.replace(
-            _named(label, names, unique, kind, search),
+            _checked(label, names, self._config.limits, unique, kind, search),
             name=name,
             for_relationships=for_relationships,
             property_type=property_type,
@@ -291,10 +300,10 @@ class IndexTable:
         )
         dropped = (await self._change(change, deadline)).definition
         if wait:
-            await self._await_end(dropped, deadline)
+            await self.await_end(dropped, deadline)
         return self.progress.status(dropped)
 
-    async def _await_end(self, dropped: IndexDefinition, deadline: float) -> None:
+    async def await_end(self, dropped: IndexDefinition, deadline: float) -> None:
         """Wait for the servers too, because statements check constraints in the local catalog."""
         if is_constraint(dropped):
             await asyncio.gather(
@@ -314,7 +323,7 @@ class IndexTable:
         )
         with suppress(NotFound):
             await self._change(change, deadline)
-            await self._await_end(index, deadline)
+            await self.await_end(index, deadline)
 
     async def status(self, definition: IndexDefinition) -> IndexStatus:
         (status,) = await self.progress.statuses([definition])
@@ -328,8 +337,12 @@ class IndexTable:
     async def newest(self, deadline: float, label: str | None = None) -> Sequence[IndexDefinition]:
         """Return the definitions on ``label``, or all, as the meta leader has them.
 
-        They are transferred only if the local ones differ.
+        The provisional ones are left out.
         """
+        return _committed(await self._newest(deadline, label))
+
+    async def _newest(self, deadline: float, label: str | None) -> Sequence[IndexDefinition]:
+        """They are transferred only if the local ones differ."""
         cache = self.cache()
         local = cache.all() if label is None else cache.on([label])
         request = _TableRequest(cache.fingerprint, label)
@@ -375,18 +388,10 @@ class IndexTable:
                 raise
         draft = self._meta.draft(replica)
         if before is None:
-            index = _next_id(draft, evaluation)
-            definition = msgspec.structs.replace(
-                model,
-                id=index,
-                since=draft.timestamp,
-                name=change.name or _distinct_name(evaluation, model, index),
-                bulk_claims=has_node_keys(model),
-            )
+            definition = declare_one(draft, evaluation, model)
         else:
-            definition = _moved(before, IndexState.DROPPING, draft.timestamp)
+            draft.define(definition := _moved(before, IndexState.DROPPING, draft.timestamp))
         journal.record_indexes(draft, evaluation, before or definition, are_dropped=change.drop)
-        draft.define(definition)
         await self._meta.propose(replica, draft)
         return _Changed(definition, True)
 
@@ -450,6 +455,21 @@ def require_room_for(count: int, limits: LimitConfig) -> None:
         )
 
 
+def declare_one(draft: Draft, evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition:
+    """Declare a client's new index as part of a meta group draft, and return it."""
+    index = _next_id(draft, evaluation)
+    definition = msgspec.structs.replace(
+        model,
+        id=index,
+        state=IndexState.BUILDING,
+        since=draft.timestamp,
+        name=model.name or ("" if model.builder else _distinct_name(evaluation, model, index)),
+        bulk_claims=has_node_keys(model),
+    )
+    draft.define(definition)
+    return definition
+
+
 def declare_in(
     draft: Draft, evaluation: Evaluation, *models: IndexDefinition
 ) -> tuple[IndexDefinition, ...]:
@@ -490,6 +510,36 @@ def _unique_among(
 ) -> IndexDefinition | None:
     alive = [one for one in definitions if one.state < IndexState.DROPPING and has_node_keys(one)]
     return next((one for one in alive if (one.label, one.unique) == wanted), None)
+
+
+def _committed(definitions: Iterable[IndexDefinition]) -> list[IndexDefinition]:
+    return [one for one in definitions if one.builder is None]
+
+
+def checked_model(
+    label: str,
+    names: Collection[str],
+    limits: LimitConfig,
+    unique: bool,
+    kind: str,
+    search: SearchSchema | None,
+) -> IndexDefinition:
+    """Return the definition that :meth:`IndexTable.declare` would ask for, or raise as it does."""
+    return _checked(label, names, limits, unique, kind, search).definition()
+
+
+def _checked(
+    label: str,
+    names: Collection[str],
+    limits: LimitConfig,
+    unique: bool,
+    kind: str,
+    search: SearchSchema | None,
+) -> _Change:
+    if kind != "lookup":
+        for one in (label,) if search is None else search.labels:
+            _check_names(one, names, limits)
+    return _named(label, names, unique, kind, search)
 
 
 def _named(
@@ -538,10 +588,8 @@ def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> Non
 
 def _equivalent(evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition | None:
     """Return the index that is equivalent to ``model``, unless it is being dropped."""
-    target = target_of(model)
-    return next(
-        (it for it in evaluation.maintained_on(model.label) if target_of(it) == target), None
-    )
+    target, declared = target_of(model), _committed(evaluation.maintained_on(model.label))
+    return next((index for index in declared if target_of(index) == target), None)
 
 
 def _declared(evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition | None:
@@ -553,7 +601,7 @@ def _declared(evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition
 def _distinct_name(evaluation: Evaluation, model: IndexDefinition, index: int) -> str:
     """Return a name for an unnamed index if its default name is in use, and otherwise none."""
     name = name_of(model)
-    in_use = name in map(name_of, evaluation.maintained_on(model.label))
+    in_use = name in map(name_of, _committed(evaluation.maintained_on(model.label)))
     return f"{name}_{index}" if in_use or name in evaluation.index_names else ""
 
 

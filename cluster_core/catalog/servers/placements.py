@@ -332,22 +332,27 @@ class Placements:
     def _has_all_rows(self, evaluation: Evaluation) -> bool:
         return decode_counters(evaluation.plain(COUNTERS_KEY)) == self.databases.counters
 
-    def draft_row(
+    def draft_rows(
         self,
         replica: Replica,
-        database: DatabaseId,
-        row: DatabaseRow | None,
+        rows: Mapping[DatabaseId, DatabaseRow | None],
         counters: Counters | None = None,
     ) -> Draft:
-        """Begin a command that writes or deletes a row, in the turn of :meth:`leading`."""
+        """Begin a command that writes or deletes rows, in the turn of :meth:`leading`.
+
+        The groups of a database that is being dropped leave the partition table.
+        """
         counters = counters or self.databases.counters
         counters = msgspec.structs.replace(counters, version=counters.version + 1)
         draft = self._meta.draft(replica)
         draft.put(COUNTERS_KEY, _encode(counters))
-        if row is None:
-            draft.delete(keys.database_row(database))
-        else:
+        for database, row in rows.items():
+            if row is None:
+                draft.delete(keys.database_row(database))
+                continue
             draft.put(keys.database_row(database), _encode(row))
+            for group in row.info.partitions.groups if row.info.state == "dropping" else ():
+                draft.delete(keys.placement(META_GROUP, group))
         return draft
 
     async def _serve_index(self, peer: NodeId, request: None) -> int:

@@ -8,6 +8,8 @@ reaches the gate, and a test fails until it is deleted with its fallback.
 
 from typing import Final
 
+from cluster_core.errors import InvalidRequest
+
 PREVIOUS_RELEASE: Final = "0.9.0"
 """The oldest release that may be a peer."""
 
@@ -23,3 +25,12 @@ V0_10_ZONELESS_EXPIRY: Final = 14
 
 V0_10_ALIAS_CURSORS: Final = 14
 """A cursor that is requested through an alias names its database."""
+
+
+def require_version(current: int, needed: int, feature: str) -> None:
+    """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""
+    if current < needed:
+        raise InvalidRequest(
+            f"{feature} needs cluster version {needed}, and this cluster has version {current}; "
+            "upgrade the servers that `kotoba status` names"
+        )

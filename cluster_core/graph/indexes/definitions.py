@@ -30,7 +30,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from cluster_core.common.types import GroupId, Name, Timestamp
+from cluster_core.common.types import GroupId, Name, NodeId, Timestamp
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import EDGE, VERTEX
@@ -42,6 +42,7 @@ __all__ = [
     "NO_INDEXES",
     "PRESENT",
     "VALUE_BYTES_MAX",
+    "Builder",
     "ExpiryMs",
     "IndexDefinition",
     "IndexState",
@@ -83,6 +84,9 @@ the record.
 
 EXPIRY_MS_MAX: Final = 365_250 * 86_400_000
 ExpiryMs = Annotated[int, msgspec.Meta(ge=0, le=EXPIRY_MS_MAX)]
+
+Builder = tuple[NodeId, bytes]
+"""The server that commits a batch of schema changes, and its token for that commit."""
 
 IndexedBy = str | tuple[str, ...]
 """The property of an index, or the properties of a composite one."""
@@ -149,9 +153,14 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """True if the policy covers dates and local datetimes. One set before cluster version 14 does
     not, since an upgrade must not begin to delete data.
     """
+    builder: Builder | None = None
+    """Set while a constraint is provisional (``catalog/schema/index_batches.py``). Only the meta
+    group's counts.
+    """
 
 
 _BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
+_FULL_FIELDS: Final = IndexDefinition.__struct_fields__.index("expires_after_ms")
 _DEFAULTS: Final = msgspec.structs.astuple(IndexDefinition(0, "", "", IndexState.GONE, 0))
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -163,14 +172,12 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 def encode_definition(index: IndexDefinition) -> bytes:
     """Encode a definition, without the fields from ``kind`` on if they all have their defaults.
 
-    The unused fields of a policy are left out too. Peers and stored backups compare hashes of
-    these bytes, so they must not change.
+    The unused fields from the policy on are left out too. Peers and stored backups compare hashes
+    of these bytes, so they must not change.
     """
     fields = msgspec.structs.astuple(index)
     is_basic = fields[_BASIC_FIELDS:] == _DEFAULTS[_BASIC_FIELDS:]
-    if index.expires_after_ms is None:
-        fields = fields[:-2]
-    elif not index.expires_zoneless:
+    while len(fields) > _FULL_FIELDS and fields[-1] is _DEFAULTS[len(fields) - 1]:
         fields = fields[:-1]
     return _encode(fields[:_BASIC_FIELDS] if is_basic else fields)
 

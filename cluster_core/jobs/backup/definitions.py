@@ -75,7 +75,7 @@ def _lives(catalog: Evaluation, name: str, read: journal.Journal) -> Iterator[In
 def _in_effect_since(index: IndexDefinition, declared: Timestamp) -> Timestamp | None:
     """The data may violate a constraint until it is ready."""
     if is_constraint(index):
-        return index.since if index.state is IndexState.READY else None
+        return index.since if index.state is IndexState.READY and not index.builder else None
     return declared if index.state <= IndexState.READY else None
 
 

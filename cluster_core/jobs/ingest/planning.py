@@ -261,7 +261,7 @@ class RestorePlanner:
         remarks += notes.of_expiry(
             (policy for policy in snapshot.expiry if policy[0] in names), name
         )
-        live = (index for index in current if index.state < IndexState.DROPPING)
+        live = (it for it in current if it.state < IndexState.DROPPING and not it.builder)
         remarks += notes.of_later((index for index in live if name_of(index) not in names), name)
         remarks += notes.of_searches(indexes, name)
         if is_past and history_at(snapshot, as_of) is None:
