@@ -59,15 +59,20 @@ class AuditLog:
         *,
         names: str = "",
         is_change: bool,
+        transaction: str | None = None,
     ) -> None:
         """Log an administrative request and its response ``status``.
 
         ``names`` has the users, roles and databases that neither path nor statement shows.
-        ``is_change`` is false only if the request is known to have changed nothing.
+        ``is_change`` is false only if the request is known to have changed nothing. A change in an
+        explicit ``transaction`` takes effect only with its commit.
         """
         line = (request, str(status), identity.id, statement, names)
         if is_change:
-            _log.info(_ADMINISTRATION, extra=_fields(*line, is_whole=identity.administers))
+            fields = _fields(*line, is_whole=identity.administers)
+            if transaction is not None:
+                fields["transaction"] = transaction
+            _log.info(_ADMINISTRATION, extra=fields)
         elif request.path == FOLLOWERS_PATH:
             self._polls.write(*line)
         else:

@@ -16,6 +16,7 @@ __all__ = [
     "CypherError",
     "ErrorType",
     "InvalidChangeIdentifier",
+    "MixedTransaction",
     "NeedsImplicitTransaction",
     "Phase",
     "ProcedureCallFailed",
@@ -177,6 +178,16 @@ class SchemaError(CypherError):
         self.fault: Final = fault
         self.is_of_constraint: Final = is_of_constraint
         """The rule that exists already is a constraint."""
+
+
+class MixedTransaction(CypherError):
+    """A statement is of a kind that cannot share a transaction with an earlier one."""
+
+    neo4j_code = "Transaction.ForbiddenDueToTransactionType"
+
+    def __init__(self, neo4j_words: str) -> None:
+        message = f"{neo4j_words}. Use a transaction for each kind"
+        super().__init__("SemanticError", "MixedTransaction", message)
 
 
 class NeedsImplicitTransaction(InvalidRequest):

@@ -96,6 +96,8 @@ class Traits(NamedTuple):
     """The positions of its rows may decide what it stores."""
     unsorted: ListPaths = NO_LISTS
     """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""
+    is_administration: bool = False
+    """It changes or lists users, roles, privileges, aliases or databases."""
 
 
 class Program(Protocol):
@@ -331,7 +333,8 @@ class CypherTransaction(Protocol):
     ) -> CypherResult:
         """Run a statement. A new element has its final CID, but no timestamps yet.
 
-        Index and constraint changes take effect at once, even if the transaction is rolled back.
+        Schema and administration commands take effect with the commit. Raises CypherError for a
+        schema command beside a write, and for an administration command beside any other kind.
         """
         ...
 

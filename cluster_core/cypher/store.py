@@ -545,7 +545,7 @@ class Batching(Protocol):
 
 
 class Schema(Protocol):
-    """Indexes, constraints and statistics. Changes take effect at once."""
+    """Indexes, constraints and statistics. Others see a change once its transaction commits."""
 
     async def indexes(self) -> list[Index]:
         """Return all declared indexes."""
@@ -563,13 +563,15 @@ class Schema(Protocol):
         """Return the labels or types that have an index or constraint, and that are not hidden."""
         ...
 
-    async def create_index(self, index: Index) -> Index | None:
+    async def create_index(self, index: Index, *, may_exist: bool = False) -> Index | None:
         """Returns None if it was created, else the existing one whose name or schema conflicts.
-        Waits until a constraint holds, and creates none if existing data violates it."""
+        Creates no constraint that existing data violates. With ``may_exist``, an equal one that
+        appears before the commit is no conflict."""
         ...
 
-    async def drop_index(self, index: Index) -> bool:
-        """Drop one of :meth:`indexes`. Returns False if it no longer exists."""
+    async def drop_index(self, index: Index, *, may_be_gone: bool = False) -> bool:
+        """Drop one of :meth:`indexes`. Returns False if it no longer exists. With ``may_be_gone``,
+        another drop of it before the commit is no conflict."""
         ...
 
     async def set_expiry(self, index: Index, after_ms: int | None) -> None:
@@ -593,6 +595,10 @@ class Schema(Protocol):
 
     def expedite_builds(self, indexes: Sequence[Index]) -> None:
         """Suspend the pacing of the search indexes among ``indexes``, until the next poll."""
+        ...
+
+    def await_at_commit(self, indexes: Sequence[Index]) -> list[Index]:
+        """Return the committed ones of ``indexes``. The commit will wait for the others' builds."""
         ...
 
     def discard_statistics(self, label: str | None) -> None:

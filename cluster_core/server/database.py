@@ -9,11 +9,13 @@ from zlib import crc32
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.aliases import Aliases
+from cluster_core.catalog.database_batches import DatabaseBatches
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.schema.expiry_policies import ExpiryPolicies
 from cluster_core.catalog.schema.index_backfill import IndexBackfill
+from cluster_core.catalog.schema.index_batches import IndexBatches
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.key_assignment import KeyAssigner
 from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
@@ -131,6 +133,7 @@ class Shared(Protocol):
     credentials: CredentialTable
     users: Users
     database_catalog: Databases
+    database_batches: DatabaseBatches
     aliases: Aliases
     backups: Backups
     comparison: ConsistencyChecker
@@ -232,6 +235,9 @@ class Database:
         clock, config = self.clock, self.config
         self.indexes = IndexTable(self.meta, self.router, self.engine, config, self.name)
         self.expiry = ExpiryPolicies(self.meta, self.router, self.indexes, self.name)
+        self.index_batches = IndexBatches(
+            self.meta, self.router, self.indexes, self.expiry, config.limits
+        )
         owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
@@ -411,6 +417,7 @@ class Database:
             self.feed,
             self._server.statement_reports,
             self.expiry,
+            self.index_batches,
         )
         return Statements(context, self._server.budgets.admission)
 
@@ -436,6 +443,8 @@ class Database:
             lambda: server.member_directory.place_of(server.node_id).bolt_address,
             lambda database: self.meta.for_database(database).mode().name == "open",
             lambda: any(entry.name == "oidc_file" and entry.value for entry in server.settings()),
+            server.database_batches,
+            self.router.cluster_version,
         )
         info = server.database_catalog.by_id(self.id)
         return Deployment(
@@ -527,6 +536,7 @@ class Database:
         work: dict[str, Work] = {"change feed": self.feed.run}
         if "catalog" in duties:
             work["index table"] = self.indexes.run
+            work["index batches"] = self.index_batches.run
             work["index starter"] = self._index_builder.run_starts
             work["index builder"] = self._index_builder.run
             work["restore"] = self.restores.driver.run

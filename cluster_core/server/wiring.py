@@ -10,6 +10,7 @@ from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.users import Users, initial_accounts
 from cluster_core.catalog.aliases import Aliases
 from cluster_core.catalog.credentials import Credentials
+from cluster_core.catalog.database_batches import DatabaseBatches
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.divergences import Divergences
@@ -370,6 +371,9 @@ class Subsystems(ABC):
             self.clock,
             place=lambda groups: self.rebalancer.found(groups),  # noqa: PLW0108
             follow=local.follow,
+        )
+        self.database_batches = DatabaseBatches(
+            meta, self.placements, self.database_catalog, self.database_drops, self.credentials
         )
         self.aliases = Aliases(meta, self.credentials, self.database_catalog)
         self.placements.on_dropped.append(self._forget_groups)

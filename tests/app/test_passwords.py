@@ -109,7 +109,7 @@ async def test_no_change_is_left_out_of_the_audit_log(caplog, monkeypatch):
         ]
         async with driver_of(cluster, ("", KEY)) as driver:
             await driver.execute_query("DROP ROLE a")
-        assert audited() == [("200", "DROP ROLE a")]
+        assert audited() == [("200", "DROP ROLE a"), ("200", "COMMIT")]
         await http.post("/v1/keys", json={"name": "shop", "role": "reader"}, auth=("", KEY))
         assert audited() == [("201", "/v1/keys")]
         index = "CREATE INDEX FOR (n:A) ON (n.a)"

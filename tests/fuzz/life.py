@@ -12,6 +12,7 @@ import msgspec
 import numpy as np
 import pytest
 
+from cluster_core.catalog.schema.index_batches import Creation, IndexBatch
 from cluster_core.catalog.servers.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.lifecycle.budget import CacheBudget
@@ -25,6 +26,7 @@ from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
@@ -95,6 +97,7 @@ async def live(world: World) -> None:
     for node in world.nodes[:2]:  # at least one is not the leader that it asks
         await node.ask(_set_an_expiry_policy)
     await _not_leading(world).ask(_create_and_drop_a_database)
+    await _not_leading(world).ask(_commit_commands)
     await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
@@ -143,6 +146,28 @@ async def be_restored_and_followed(world: World) -> World:
     await other.ask(KotobaCluster.switch)
     await come_to(pair.second, "open")
     return pair.second
+
+
+async def _commit_commands(cluster: KotobaCluster) -> None:
+    for statements in (
+        [
+            "CREATE CONSTRAINT batched FOR (n:Batched) REQUIRE n.k IS UNIQUE",
+            "CREATE INDEX batched_index FOR (n:Batched) ON n.x",
+        ],
+        ["DROP CONSTRAINT batched", "DROP INDEX batched_index"],
+        ["CREATE DATABASE batched"],
+        ["DROP DATABASE batched"],
+    ):
+        transaction = cluster.begin_cypher()
+        for statement in statements:
+            await transaction.run(statement)
+        await transaction.commit()
+    batches = cluster.node.default.index_batches
+    model = IndexDefinition(0, "Batched", "k", IndexState.BUILDING, 0, ("k",))
+    with batches.building(b"token") as builder:
+        await batches.prepare(IndexBatch(builder, (), (Creation(model, False),), ()), within(5))
+        await asyncio.sleep(2)  # the leader asks whether the commit is still running
+        await batches.abort(builder, within(5))
 
 
 async def _abandon_a_clone(cluster: KotobaCluster, *, target: str) -> None:

@@ -271,7 +271,6 @@ KNOWN: Final = (
     Known("`DELETE`", "refused", _disconnects_later),
     Known("Constraints", "accepted", _when(text=r"SET (\S+) = \d+ - \1", neo4j="already exists")),
     Known("Constraints", "accepted", _when(text="CREATE .* DELETE ", neo4j="already exists")),
-    Known("Schema changes", "accepted", _when(codes="ForbiddenDueToTransactionType/")),
     Known("Indexes", "counters", _indexes_unique_properties),
     Known("Indexes", "rows", _lacks_point_options),
     Known("Indexes", "accepted", _when(neo4j="constraint cannot be created until the index")),

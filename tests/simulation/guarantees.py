@@ -85,6 +85,11 @@ GUARANTEES: Final = {
         "test_a_crash_at_any_step_leaves_all_or_nothing[0]",
         "leaves_segments_unresolved",
     ),
+    "The commands of a transaction are atomic": Evidence(
+        "transactions/test_commands.py",
+        "test_all_commands_of_a_transaction_take_effect_or_none[commit_and_roll_back]",
+        "commits_schema_commands_singly",
+    ),
     "A hub is deleted atomically": Evidence(
         "writes/test_detach.py",
         "test_a_hub_and_its_edges_are_deleted_atomically[9]",

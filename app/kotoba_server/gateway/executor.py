@@ -12,6 +12,7 @@ and knows whether a failure may have committed. :class:`Dialect` lists where pro
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -21,7 +22,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.activity.registry import abridged_map
 from cluster_core.errors import InvalidRequest, KotobaError
 from kotoba_server.gateway.access import Access, Caller
-from kotoba_server.gateway.access.admission import require_still
+from kotoba_server.gateway.access.admission import is_audited, require_still
 from kotoba_server.gateway.access.caller import UsedPrivileges
 from kotoba_server.gateway.access.roles import ACCESS, authorize, require_default_home
 from kotoba_server.gateway.databases import has_graph
@@ -92,6 +93,8 @@ class Transaction:
     names_database: bool
     """True if the path of its first HTTP request had the database."""
     used: UsedPrivileges = frozenset()
+    has_commands: bool = False
+    """True if it has audited changes, which take effect only if its commit is audited too."""
 
 
 class CypherExecutor:
@@ -202,7 +205,9 @@ class CypherExecutor:
         self.may_have_committed = not self.options.read_only
         self.caller.may_write |= self.may_have_committed
         # A commit can precede its session, if that came from a server with a faster clock.
-        timestamp = await self.transaction.handle.commit()
+        handle, has_commands = self.transaction.handle, self.transaction.has_commands
+        with self._access.audit.commit(self.caller, handle.id) if has_commands else nullcontext():
+            timestamp = await handle.commit()
         self.options.session = max(timestamp, self.options.session or 0)
         return self.options.session
 
@@ -244,7 +249,7 @@ class CypherExecutor:
         caller, options, program = self.caller, self.options, statement.program
         database = statement.requirements.database_in(caller.database)
         writes = program.access != "read"
-        with self._access.authorizing_statement(caller, statement, database):
+        with self._access.authorizing_statement(caller, statement, database, self._transaction_id):
             if self.dialect.ignores_home and caller.principal.home is not None:
                 self._require_unambiguous_database(statement)
             if writes and options.read_only:
@@ -255,9 +260,10 @@ class CypherExecutor:
                 if database != transaction.database or transaction.may_move:
                     transaction = await self._enter_database(transaction, statement, database)
                 transaction.used |= caller.used
+                transaction.has_commands |= writes and is_audited(statement.requirements)
                 transaction.client.wants_notifications = options.notifications.is_on
                 batches = options.is_implicit and program.in_transactions
-                self.may_have_committed = writes and (batches or program.access == "schema")
+                self.may_have_committed = writes and batches
                 with self.interruptible():
                     return await transaction.handle.run(statement)
             self.may_have_committed, client = writes, self._new_client()
@@ -282,6 +288,9 @@ class CypherExecutor:
         needs, session = statement.requirements, self.transaction or self.caller
         if needs.uses_graph and not (needs.use or needs.inner_use or session.names_database):
             require_default_home(self.caller.principal)
+
+    def _transaction_id(self) -> str | None:
+        return None if self.transaction is None else self.transaction.handle.id
 
     def interrupt(self) -> None:
         """Stop the running statement, because the client stopped waiting. A commit goes on."""
@@ -311,6 +320,8 @@ class CypherExecutor:
                 self.rollback()
                 transaction = self.begin(database, through_alias=through_alias)
                 transaction.targets = targets
+            transaction.may_move = False
+        elif statement.program.traits.is_administration:  # a move would discard its changes
             transaction.may_move = False
         needs.require_transaction_on(transaction.database, database)
         return transaction

@@ -4,11 +4,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple, Protocol
 
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.security.principals import Principal
 
 __all__ = [
     "COMPATIBLE_EDITION",
     "COMPATIBLE_VERSION",
     "Administration",
+    "AdministrationCommands",
+    "AdministrationTransaction",
     "Deployment",
     "Notice",
     "Setting",
@@ -36,7 +39,7 @@ class Setting(NamedTuple):
     """Returns why the server would not start with this value, or None if it would."""
 
 
-class Administration(Protocol):
+class AdministrationCommands(Protocol):
     """Users, roles, privileges and databases, by the names that Cypher's parser gives."""
 
     async def execute(
@@ -55,6 +58,25 @@ class Administration(Protocol):
     ) -> list[dict[str, Any]]:
         """Return the rows of a listing, as far as ``client`` may see them."""
         ...
+
+
+class AdministrationTransaction(AdministrationCommands, Protocol):
+    """Commands whose changes only its own listings show, until it commits."""
+
+    async def commit(
+        self, client: ClientInfo, deadline: float, authorize: Callable[[Principal], None]
+    ) -> None:
+        """Commit all changes or none. ``authorize`` checks the client's present privileges.
+
+        Raises Conflict if a concurrent command is in the way.
+        """
+        ...
+
+
+class Administration(AdministrationCommands, Protocol):
+    """Commands that each commit by themselves."""
+
+    def begin(self) -> AdministrationTransaction: ...
 
 
 class Deployment(NamedTuple):

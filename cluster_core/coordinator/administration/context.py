@@ -6,6 +6,7 @@ from typing import Any, NamedTuple, TypeAlias
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.aliases import Aliases
+from cluster_core.catalog.database_batches import DatabaseBatches
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.reports.deployment import Notice
@@ -27,6 +28,8 @@ class Catalog(NamedTuple):
     is_writable: Callable[[int], bool]
     """Takes a database's id. False on a standby, on a fenced primary and during a restore."""
     has_single_sign_on: Callable[[], bool]
+    batches: DatabaseBatches
+    cluster_version: Callable[[], int]
 
 
 class Request(NamedTuple):

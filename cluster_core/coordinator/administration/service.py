@@ -8,6 +8,7 @@ from cluster_core.common.reports.deployment import Notice
 from cluster_core.coordinator.administration.commands import execute
 from cluster_core.coordinator.administration.context import Catalog, Request, Row
 from cluster_core.coordinator.administration.listings import LISTINGS
+from cluster_core.coordinator.administration.transactions import StagedAdministration
 
 __all__ = ["CatalogAdministration"]
 
@@ -15,6 +16,9 @@ __all__ = ["CatalogAdministration"]
 class CatalogAdministration:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
+
+    def begin(self) -> StagedAdministration:
+        return StagedAdministration(self._catalog)
 
     async def execute(
         self,

@@ -37,7 +37,7 @@ from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
-from cluster_core.cypher.procedures import SHOWN
+from cluster_core.cypher.procedures import SHOWN, administration
 from cluster_core.cypher.values import Kind
 from cluster_core.files.files import CsvFormat
 
@@ -262,6 +262,7 @@ def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Claus
     Return the clauses and the next scope, which has the earlier and the yielded variables.
     """
     procedure = (SHOWN | TRANSACTION_COMMANDS)[command.subject]
+    scope.info.lists_administration |= command.subject in administration.SHOWN
     call = tree.CallProcedure(command.subject, command.arguments, [], None, start=command.start)
     bound = bind_call(call, scope, alone=True, procedure=procedure)
     # A column may have the name of an earlier variable, so that is kept under a hidden name.

@@ -40,6 +40,8 @@ class StatementInfo:
     privileges: set[str] | None = None
     """Those of its procedures and listings. None if it has neither."""
     calls: set[Called] = field(default_factory=set)
+    lists_administration: bool = False
+    """It shows users, roles, privileges, aliases or databases."""
     has_choices: bool = False
     """True if some pattern has several possible plans, so the planner needs statistics."""
     graphs: int = 0

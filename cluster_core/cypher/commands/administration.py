@@ -1,7 +1,6 @@
 """Administration commands as programs. The deployment executes them; this evaluates arguments.
 
-A command takes effect at once, like a schema command: it is one atomic change of the catalog, and
-no part of an enclosing transaction. Its program is not cached, because it may hold a password.
+A command's program is not cached, because it may hold a password.
 """
 
 from collections.abc import Callable, Mapping
@@ -49,7 +48,7 @@ class AdministrationProgram:
 
     reads_files = in_transactions = is_autonomous = may_batch = False
     node_usage = None
-    traits = Traits()
+    traits = Traits(is_administration=True)
     fingerprint = ""
     review = NOTHING_TO_REVIEW
     columns = ()

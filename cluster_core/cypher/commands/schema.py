@@ -84,7 +84,8 @@ def _arguments(command: CreateIndex | DropIndex) -> Query | None:
 async def _drop(command: DropIndex, name: str, store: Store) -> None:
     named = await store.indexes_named(name)
     for index in named:
-        if index.is_constraint == command.is_constraint and await store.drop_index(index):
+        is_meant = index.is_constraint == command.is_constraint
+        if is_meant and await store.drop_index(index, may_be_gone=command.if_exists):
             return
     if command.if_exists:
         return

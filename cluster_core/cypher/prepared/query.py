@@ -95,7 +95,9 @@ class PreparedQuery:
         self.general.rewrite(Assumptions(), limits)
         self.review = review(query, info, text)._replace(literals=self.lifted)
         self.variants = None if self.general.folder is None else Variants(bind, limits)
-        self.traits = Traits(*as_written, info.uses_positions, info.unsorted_result)
+        self.traits = Traits(
+            *as_written, info.uses_positions, info.unsorted_result, info.lists_administration
+        )
         self.access: Access = "write" if bound.writes and mode != "explain" else "read"
         self.in_transactions = info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = info.reads_files and mode != "explain"

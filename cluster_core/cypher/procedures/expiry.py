@@ -93,12 +93,13 @@ async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Re
     widened = _widened_cutoffs(index, due, call.functions.now_ms)
     if widened and call.store.has_changes():
         raise argument_error(
-            "a policy acts at once, on the committed values: commit this transaction's writes first"
+            "a policy is checked on committed values: commit this transaction's writes first"
         )
     if not option(config, "deleteExisting", Kind.BOOLEAN, False):
         await _require_nothing_due(call, due, widened)
     await _warn_of_other_types(call, due)
-    await call.store.set_expiry(index, after_ms)
+    if widened or after_ms != index.expires_after_ms:
+        await call.store.set_expiry(index, after_ms)
     return []
 
 

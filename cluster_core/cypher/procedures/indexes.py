@@ -186,14 +186,14 @@ async def _named(store: Schema, name: str) -> Index:
 
 
 async def _await_indexes(store: Schema, _seconds: int | None = 300) -> Records:
-    while not _is_built(indexes := await store.indexes()):
+    while not _is_built(indexes := store.await_at_commit(await store.indexes())):
         store.expedite_builds(indexes)
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
 
 
 async def _await_index(store: Schema, name: str, _seconds: int | None = 300) -> Records:
-    while not _is_built(indexes := [await _named(store, name)]):
+    while not _is_built(indexes := store.await_at_commit([await _named(store, name)])):
         store.expedite_builds(indexes)
         await asyncio.sleep(_AWAIT_POLL_S)
     return []

@@ -34,9 +34,14 @@ async def create_index(command: CreateIndex, name: str, options: Datum, store: S
     await declare(wanted, store, if_not_exists=command.if_not_exists)
 
 
-async def declare(wanted: Index, store: Schema, *, if_not_exists: bool = False) -> None:
-    """Create ``wanted``. Raises SchemaError if an existing index or constraint conflicts."""
-    existing = await store.create_index(wanted)
+async def declare(
+    wanted: Index, store: Schema, *, if_not_exists: bool = False, may_appear: bool = False
+) -> None:
+    """Create ``wanted``. Raises SchemaError if an existing index or constraint conflicts.
+
+    With ``may_appear``, a concurrent creation of the same does not fail the commit.
+    """
+    existing = await store.create_index(wanted, may_exist=if_not_exists or may_appear)
     if existing is None:
         return
     is_acceptable = _is_acceptable(wanted, existing)

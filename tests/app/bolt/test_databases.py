@@ -101,7 +101,7 @@ async def test_use_overrides_the_session_which_overrides_the_home_database(serve
 async def test_a_transaction_and_a_statement_use_one_database(admin):
     async with admin.session(database="crm") as session:
         transaction = await session.begin_transaction()
-        await transaction.run("SHOW DATABASES")
+        await transaction.run("CALL db.ping()")
         await transaction.run("USE shop CREATE (:Lost)")
         with pytest.raises(ClientError, match="only one database, here `shop`"):
             await transaction.run("CREATE (:Lost)")
@@ -222,7 +222,7 @@ async def test_the_audit_log_has_names_from_parameters_and_bodies(server, admin,
     async with httpx.AsyncClient(headers={"authorization": f"Bearer {KEY}"}) as http:
         await http.post(f"http://{server[1]}/v1/databases", json={"name": "shop"})
     lines = [vars(record) for record in caplog.records if record.msg == "administration"]
-    names = [line.get("names") for line in lines]
+    names = [line.get("names") for line in lines if line.get("statement") != "COMMIT"]
     assert names == ["$u=eve", "$r=reader, $u=eve", None, None, "shop"]
     assert "hunter2" not in repr(lines)
 

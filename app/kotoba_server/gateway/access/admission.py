@@ -32,14 +32,19 @@ from kotoba_server.gateway.problems import Forbidden
 from kotoba_server.query_log import QueryLog
 
 if TYPE_CHECKING:
+    from cluster_core.cypher.requirements import Requirements
     from cluster_core.cypher.statements import Statement
     from kotoba_server.gateway.access.tokens import SingleSignOn
 
-__all__ = ["Access", "require_still"]
+__all__ = ["Access", "is_audited", "require_still"]
 
 _UNAUDITED: Final = nullcontext()
 _OF_CLUSTER: Final = ADMINISTRATION | {"admin"}
 _AUDITED: Final = SCHEMA_CHANGES | _OF_CLUSTER
+
+
+def is_audited(needs: Requirements) -> bool:
+    return bool(needs.command) or not _AUDITED.isdisjoint(needs.privileges)
 
 
 def require_still(identity: Principal, used: UsedPrivileges) -> None:
@@ -168,7 +173,11 @@ class Access:
             entry.impersonated, entry.requested_user = target, None
 
     def authorizing_statement(
-        self, caller: Caller, statement: Statement, database: str
+        self,
+        caller: Caller,
+        statement: Statement,
+        database: str,
+        transaction: Callable[[], str | None],
     ) -> AbstractContextManager[None]:
         """Check the privileges of a Cypher statement, and audit it if it administers anything.
 
@@ -187,12 +196,17 @@ class Access:
             given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)
             names = ", ".join(f"${name}={value}" for name, value in given if isinstance(value, str))
             return self.audit.statement(
-                caller, statement.text, names, writes=writes, is_command=True
+                caller,
+                statement.text,
+                names,
+                writes=writes,
+                is_command=True,
+                transaction=transaction,
             )
-        if _AUDITED.isdisjoint(needs.privileges):
+        if not is_audited(needs):
             return _UNAUDITED
         text = statement.text if statement.program.access == "schema" else ""
-        return self.audit.statement(caller, text, writes=writes)
+        return self.audit.statement(caller, text, writes=writes, transaction=transaction)
 
     def leave(self, caller: Caller) -> None:
         """Release the read slot of a finished request or transaction, and log a data request."""

@@ -1,8 +1,8 @@
 """Audit policy: decides which requests are written to the audit log."""
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
 from starlette.types import Message, Send
@@ -73,11 +73,25 @@ class Auditor:
                 caller, status, caller.identity, names=names, is_change=is_change
             )
 
+    def commit(self, caller: Caller, transaction: str) -> AbstractContextManager[None]:
+        """Record the commit of a transaction whose changes were recorded."""
+        return self.statement(caller, "COMMIT", writes=True, transaction=lambda: transaction)
+
     @contextmanager
     def statement(
-        self, caller: Caller, text: str, names: str = "", *, writes: bool, is_command: bool = False
+        self,
+        caller: Caller,
+        text: str,
+        names: str = "",
+        *,
+        writes: bool,
+        is_command: bool = False,
+        transaction: Callable[[], str | None] = lambda: None,
     ) -> Iterator[None]:
-        """Record the outcome of a statement, and the text of a schema or administration command."""
+        """Record the outcome of a statement, and the text of a schema or administration command.
+
+        ``transaction`` returns the id of its explicit transaction, which the statement may replace.
+        """
         identity = caller.identity
         status = OutcomeUnknown.status
         try:
@@ -91,5 +105,11 @@ class Auditor:
             is_harmless = is_command and not identity.administers and 400 <= status < 500
             text = masked(_LEADING_COMMENTS.sub("", text))
             self._log.administered(
-                caller, status, identity, text, names=names, is_change=writes and not is_harmless
+                caller,
+                status,
+                identity,
+                text,
+                names=names,
+                is_change=writes and not is_harmless,
+                transaction=transaction(),
             )

@@ -4,8 +4,8 @@ Registration stores references only. Identifiers, texts and progress are compute
 
 Termination is cooperative. It cancels the code inside :meth:`Activity.in_time`, which only reads
 and buffers changes, and makes :meth:`Activity.begin_commit` fail. A commit runs outside such a
-block, so it is never interrupted and its client learns the true outcome. Schema commands are
-never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and undoes its work.
+block, so it is never interrupted and its client learns the true outcome. Nor is a command that
+commits by itself. The build of a constraint polls for its termination, and undoes its work.
 """
 
 import logging
@@ -150,6 +150,8 @@ class Activity:
     """True if a commit has been sent and has not certainly failed."""
     is_administration = False
     """True if the latest statement is an administrator's, and uses no graph."""
+    stages_commands = False
+    """True if its schema and administration commands change nothing before the commit."""
     builds_constraint = False
     """True while ``CREATE CONSTRAINT`` runs and will still check :attr:`reason`."""
     on_terminate: Callable[[], None] | None = None
@@ -312,6 +314,7 @@ class Activity:
 
     def terminate(self, reason: str) -> TerminationOutcome:
         is_schema = self._statement is not None and self._statement.program.access == "schema"
+        is_schema = is_schema and not self.stages_commands
         if is_schema and not self.builds_constraint:
             return "schema_command"  # a single change of the catalog, like a commit
         if self.reason is None:

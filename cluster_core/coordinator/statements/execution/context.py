@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
 from cluster_core.catalog.schema.expiry_policies import ExpiryPolicies
+from cluster_core.catalog.schema.index_batches import IndexBatches
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock
@@ -70,6 +71,7 @@ class StatementContext:
     feed: Feed
     reports: StatementReports
     expiry: ExpiryPolicies
+    index_batches: IndexBatches
     speculation: Speculation = field(default_factory=Speculation)
     contention: Contention = field(default_factory=Contention)
     replaced_nonces: ReplacedNonces = field(default_factory=ReplacedNonces)

@@ -302,7 +302,7 @@ class RetryLoop:
         except OutcomeUnknown as error:
             if self.cause is not None:
                 raise self.conflict() from None
-            # A schema command takes effect as it runs. Its store has no read tracker.
+            # A command commits as it runs. Its store has no read tracker.
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
@@ -461,6 +461,10 @@ async def committed(
     item: TransactionItem | None,
 ) -> CypherResult:
     """Commit and return ``result``, or the response stored earlier under the same key."""
+    if (commands := store.commands) is not None and commands.changes_schema:  # by a procedure
+        if store.changes.touched:
+            commands.require_no_schema_changes()
+        await commands.commit(attempts.deadline)
     if keyed is not None:
         read_at = 0 if item else result.timestamp
         answer = encode_stored_result(result, read_at)

@@ -24,6 +24,7 @@ from cluster_core.common.scheduling.deadlines import in_ms, left_ms
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.security.write_policy import WritePolicy
 from cluster_core.common.types import IsolationLevel, Timestamp
+from cluster_core.common.versioning.versions import V0_10_COMMAND_BATCHES
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -40,6 +41,7 @@ from cluster_core.coordinator.statements.execution.retry import (
     run_once,
     writable,
 )
+from cluster_core.coordinator.statements.execution.staged_commands import StagedCommands
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
@@ -247,6 +249,8 @@ class Statements:
                 speculation.note_attempt(text, has_succeeded=False)
             speculative = store is None and speculation.should_try(text)
             store = writable(self._context, home, speculative=speculative)
+            if self._context.router.cluster_version() >= V0_10_COMMAND_BATCHES:
+                store.commands = StagedCommands(self._context, attempts.activity)
             return store
 
         work = partial(run_once, self._context, statement)

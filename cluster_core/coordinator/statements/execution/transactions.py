@@ -1,7 +1,7 @@
 """Explicit Cypher transactions: the life of a transaction of several statements.
 
 Its isolation level (``isolation/``) runs each statement and the commit. This module has what the
-levels share: admission, timeouts, statistics, streamed results and batches.
+levels share: admission, timeouts, statistics, streamed results, batches and commands.
 
 Streamed results may stay open while other read-only statements run. The level says before which
 statements they are read to the end.
@@ -34,6 +34,7 @@ from cluster_core.coordinator.statements.execution.retry import (
     prepare_statement,
 )
 from cluster_core.coordinator.statements.execution.services.graph_catalog import undo_additions
+from cluster_core.coordinator.statements.execution.staged_commands import StagedCommands
 from cluster_core.coordinator.statements.execution.streaming import (
     CLIENT_WAIT_S_MAX,
     SuspendedStatement,
@@ -116,6 +117,8 @@ class OpenTransaction:
         self._suspended_at = 0.0
         self._activity = context.activity.local.begin(client, context.database)
         self._activity.on_terminate = self.rollback
+        self._activity.stages_commands = True
+        self._commands = StagedCommands(context, self._activity)
         scope = TransactionScope(
             context,
             admission,
@@ -126,6 +129,7 @@ class OpenTransaction:
             eager_constraints,
             stream,
             self._suspended,
+            self._commands,
         )
         if not read_only:
             self._activity.isolation = isolation
@@ -153,6 +157,7 @@ class OpenTransaction:
                 )
                 prepared = with_converted_parameters(prepared)
             self._require_allowed(prepared)
+            self._commands.admit(prepared.program)
             is_first, self._has_run = not self._has_run, True
             if prepared.program.in_transactions or (is_first and prepared.program.may_batch):
                 return await self._run_batches(prepared)
@@ -193,6 +198,8 @@ class OpenTransaction:
             with self._admission.statement(self._activity):
                 async with self._activity.in_time(deadline):
                     result = await timed(isolation.run(statement, deadline, is_first=is_first))
+            if isolation.store.changes.touched:
+                self._commands.require_no_schema_changes()
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
@@ -250,11 +257,12 @@ class OpenTransaction:
                 timestamp = await self._commit_changes(deadline)
             else:
                 timestamp = await isolation.end_without_changes(deadline)
+                await self._commands.commit(deadline)
         except BaseException as error:
             if on_end is not None:
                 is_certain = isinstance(error, RequestError | RetryError)
                 on_end(self.id, "rollback" if is_certain else "commit", error)
-            if isinstance(error, Conflict):
+            if isinstance(error, Conflict) and self._commands.is_empty:
                 await self._prepare_retry(error)
             raise
         finally:

@@ -154,9 +154,9 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
     _authorize(store, actions)
     for index, action in actions:
         if action == "DROPPED":
-            await store.drop_index(index)
+            await store.drop_index(index, may_be_gone=True)
         elif action == "CREATED":
-            await declare(index, store)
+            await declare(index, store, may_appear=True)
     actions.sort(key=lambda pair: pair[0].is_constraint)
     return [
         [

@@ -9,8 +9,9 @@ from cluster_core.catalog.schema.index_progress import IndexProgress
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.coordinator.statements.execution.services import schema, staged_schema
 from cluster_core.cypher.errors import CypherError
-from cluster_core.errors import OutcomeUnknown, Terminated
+from cluster_core.errors import OutcomeUnknown, Terminated, TooLarge
 from tests.cluster_core.single_node import count, single_node
 
 ENDLESS = "UNWIND range(1, 4000000000) AS j WITH count(j % 7) AS n"
@@ -147,7 +148,8 @@ async def building(cluster, creation, name):
 @pytest.mark.parametrize("is_explicit", [False, True])
 async def test_a_terminated_constraint_is_dropped(cluster, may_finish, is_explicit):
     if is_explicit:
-        creation = cluster.begin_cypher(client=user("ann")).run(CONSTRAINT)
+        await (transaction := cluster.begin_cypher(client=user("ann"))).run(CONSTRAINT)
+        creation = transaction.commit()
     else:
         creation = rows(cluster, CONSTRAINT, client=user("ann"))
     first = await building(cluster, creation, "ann")
@@ -158,6 +160,26 @@ async def test_a_terminated_constraint_is_dropped(cluster, may_finish, is_explic
     with pytest.raises(CypherError, match="dropped while it was being built"):
         await second
     assert await rows(cluster, "SHOW CONSTRAINTS") == []
+
+
+@pytest.mark.parametrize("error", [Terminated, TooLarge])
+async def test_a_commit_that_is_stopped_while_it_builds_leaves_nothing(
+    cluster, may_finish, monkeypatch, error
+):
+    transaction = cluster.begin_cypher(client=user("ann"))
+    for statement in (CONSTRAINT, "CREATE INDEX FOR (n:A) ON (n.x)"):
+        await transaction.run(statement)
+    commit = await building(cluster, transaction.commit(), "ann")
+    assert await rows(cluster, "SHOW INDEXES") == []
+    if error is Terminated:
+        assert await rows(cluster, END_ANN) == ENDED
+    else:
+        for module in (schema, staged_schema):
+            monkeypatch.setattr(module, "left_ms", lambda deadline: 0)
+    with pytest.raises(error):
+        await commit
+    await rows(cluster, "CREATE (:A {k: 1}), (:A {k: 1})")
+    assert await rows(cluster, "SHOW INDEXES") == []
 
 
 async def test_a_build_outlives_a_lost_client_and_other_waiters(cluster, may_finish):

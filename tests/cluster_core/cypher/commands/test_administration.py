@@ -120,16 +120,6 @@ async def test_a_failed_command_changes_nothing_and_says_why(node):
     assert before == (await rows_of(node, "SHOW PRIVILEGES"), await rows_of(node, "SHOW USERS"))
 
 
-async def test_a_command_in_a_transaction_outlasts_its_rollback(node):
-    transaction = node.begin_cypher()
-    await transaction.run("CREATE (:Draft)")
-    assert (await transaction.run("CREATE ROLE kept")).system_updates == 1
-    assert (await transaction.run("SHOW ROLES WHERE role = 'kept'")).rows == [["kept"]]
-    transaction.rollback()
-    assert await rows_of(node, "SHOW ROLES WHERE role = 'kept'") == [["kept"]]
-    assert await rows_of(node, "MATCH (n) RETURN n") == []
-
-
 @pytest.mark.parametrize(
     "command",
     [

@@ -12,6 +12,7 @@ from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.retry import run_once
+from cluster_core.coordinator.statements.execution.staged_commands import StagedCommands
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
@@ -36,6 +37,7 @@ class TransactionScope(NamedTuple):
     streams: Streaming
     open_streams: Sequence[SuspendedStatement]
     """The transaction keeps it up to date."""
+    commands: StagedCommands
 
 
 class Isolation(ABC):
@@ -88,9 +90,11 @@ class Isolation(ABC):
         reader = self._context.snapshot_reader(
             scope.freshness, scope.as_of, track_reads=not scope.is_read_only, lasting=True
         )
-        return SnapshotStore(
+        store = SnapshotStore(
             self._context, reader, self._origin, eager_constraints=scope.eager_constraints
         )
+        store.commands = scope.commands
+        return store
 
     def _may_lock(self, statement: Statement) -> bool:
         if self._scope.is_read_only or self._is_closed:

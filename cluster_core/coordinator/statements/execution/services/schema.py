@@ -1,30 +1,38 @@
 """Schema commands: named indexes and constraints. Creating a constraint waits until it holds."""
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, lru_cache
 from typing import Final
 
-from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.scheduling.deadlines import Ticker, left_ms, now
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
+from cluster_core.coordinator.statements.execution.services.constraint_scan import (
+    describe_duplicate,
+)
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index, Of
-from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated
+from cluster_core.errors import Conflict, CutOff, NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     is_constraint,
     name_of,
 )
-from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import invalid
 
-__all__ = ["Schema"]
+__all__ = [
+    "LAST_POLL_MS",
+    "POLL_INTERVAL_S",
+    "Schema",
+    "creation_failed",
+    "require_short_name",
+    "stored_kind",
+]
 
 NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
@@ -41,11 +49,12 @@ SMALL_BUILD_S: Final = 1.0
 
 
 class Schema:
-    """Adapts the cluster's index table to Cypher's view of indexes."""
+    """Adapts the index table to Cypher's view of indexes. Each change commits by itself."""
 
-    def __init__(self, table: IndexTable, searches: SearchIndexes) -> None:
-        self._table = table
-        self._searches = searches
+    def __init__(self, context: StatementContext) -> None:
+        self._context = context
+        self._table = context.indexes
+        self._searches = context.searches
 
     @cached_property
     def progress(self) -> BuildProgress:
@@ -68,23 +77,46 @@ class Schema:
 
     async def named(self, name: str, deadline: float) -> list[Index]:
         """Like :meth:`declared` for one name, without asking the partitions for their progress."""
-        named = (one for one in await self._table.newest(deadline) if name_of(one) == name)
-        return [Index.of(one) for one in named if one.state < IndexState.DROPPING]
+        visible = self._visible(await self._table.newest(deadline))
+        return [Index.of(one) for one in visible if name_of(one) == name]
+
+    def _visible(self, definitions: Iterable[IndexDefinition]) -> list[IndexDefinition]:
+        return [one for one in definitions if one.state < IndexState.DROPPING]
 
     async def indexed_names(self, of: Of, deadline: float | None) -> set[str]:
         """Without a ``deadline``, answer from the definitions that this server knows."""
-        table = self._table
+        definitions = (
+            self._table.known() if deadline is None else await self._table.newest(deadline)
+        )
         return {
             name
-            for one in (table.cache().all() if deadline is None else await table.newest(deadline))
-            if one.state < IndexState.DROPPING and one.for_relationships == (of == "edges")
+            for one in self._visible(definitions)
+            if one.for_relationships == (of == "edges")
             for name in Index.of(one).labels
         }
 
-    async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
+    def expedite(self, indexes: Sequence[Index]) -> None:
+        for index in indexes:
+            if index.state == "building" and (local := self._searches.local.get(index.id)):
+                local.pacing.note_delayed_search()
+
+    def await_at_commit(self, indexes: Sequence[Index]) -> list[Index]:
+        return list(indexes)
+
+    async def set_expiry(self, index: Index, after_ms: int | None, deadline: float) -> None:
+        await self._context.expiry.change(index.id, after_ms, deadline)
+
+    async def create(
+        self, index: Index, deadline: float, activity: Activity, *, may_exist: bool = False
+    ) -> Index | None:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
-        if len(index.name) > NAME_MAX:
-            raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
+        require_short_name(index)
+        existing = await self._declare(index, deadline, activity)
+        return None if existing is None else Index.of(existing)
+
+    async def _declare(
+        self, index: Index, deadline: float, activity: Activity
+    ) -> IndexDefinition | None:
         activity.builds_constraint = index.is_constraint
         try:
             declared, is_new = await self._table.declare(
@@ -94,7 +126,7 @@ class Schema:
                 unique=index.unique,
                 name=index.name,
                 for_relationships=index.for_relationships,
-                kind=_stored_kind(index),
+                kind=stored_kind(index),
                 property_type=index.property_type,
                 search=index.search,
             )
@@ -106,7 +138,7 @@ class Schema:
                 await self._await_small_build(declared, deadline)
         finally:
             activity.builds_constraint = False
-        if activity.reason is not None:
+        if activity.reason is not None and not activity.is_committing:
             error = activity.error()
             # A client that lost its connection may be waiting for the same build elsewhere.
             if is_new and not activity.client.is_gone and not await self._undo(declared, deadline):
@@ -114,8 +146,17 @@ class Schema:
             raise error
         # The data may have been corrected since, and the constraint built.
         if violation and (not is_new or await self._undo(declared, deadline)):
-            raise _creation_failed(violation)
-        return None if is_new else Index.of(declared)
+            raise creation_failed(violation)
+        return None if is_new else declared
+
+    async def _require_built(
+        self, constraint: IndexDefinition, deadline: float, activity: Activity
+    ) -> None:
+        with self._end_of_build(constraint) as ended:
+            violation = await self._await_build(constraint, ended, deadline, activity)
+        activity.require_alive()
+        if violation:
+            raise creation_failed(violation)
 
     @contextmanager
     def _end_of_build(self, declared: IndexDefinition) -> Iterator[asyncio.Event]:
@@ -138,17 +179,17 @@ class Schema:
         current: IndexDefinition | None = declared
         pause_s = POLL_INTERVAL_S
         while activity.reason is None:
+            if current is None and declared.builder is not None:
+                raise Conflict("the cluster's leader lost contact with this server; try again")
             if current is None:
-                raise _creation_failed("it was dropped while it was being built")
+                raise creation_failed("it was dropped while it was being built")
             if current.state is IndexState.READY:
                 break
             status = await self._table.status(current)
             if status.violation:
                 return status.violation
             if status.twins:
-                first, second = sorted(map(cid_text, status.twins[0]))
-                noun = "relationships" if current.for_relationships else "nodes"
-                return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
+                return describe_duplicate(current, status.twins[0])
             building = Index.of(current, status.state, status.population_percent)
             activity.details = self.progress.describe([building], now())
             if left_ms(deadline) < LAST_POLL_MS:
@@ -175,7 +216,7 @@ class Schema:
             await self._table.cancel_build(declared, deadline)
             return await self._table.current(declared, deadline) is None
 
-    async def drop(self, index: Index, deadline: float) -> bool:
+    async def drop(self, index: Index, deadline: float, *, may_be_gone: bool = False) -> bool:
         with suppress(NotFound):
             await self._table.drop(
                 index.label,
@@ -184,7 +225,7 @@ class Schema:
                 unique=index.unique,
                 name=index.name,
                 for_relationships=index.for_relationships,
-                kind=_stored_kind(index),
+                kind=stored_kind(index),
                 search=index.search,
                 wait=True,
             )
@@ -201,11 +242,16 @@ def _after_declaring() -> Iterator[None]:
         raise OutcomeUnknown("the constraint was declared before this server was cut off") from None
 
 
-def _creation_failed(cause: str) -> SchemaError:
+def require_short_name(index: Index) -> None:
+    if len(index.name) > NAME_MAX:
+        raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
+
+
+def creation_failed(cause: str) -> SchemaError:
     return SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
 
 
-def _stored_kind(index: Index) -> str:
+def stored_kind(index: Index) -> str:
     return "range" if index.kind == "unique" else index.kind
 
 

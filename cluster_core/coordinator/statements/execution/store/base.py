@@ -9,6 +9,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.services.deletion import Deletion
 from cluster_core.coordinator.statements.execution.services.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.services.schema import Schema
+from cluster_core.coordinator.statements.execution.staged_commands import StagedCommands
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.checked_buffer import CheckedBuffer
@@ -35,6 +36,8 @@ InnerTransaction = Callable[[BatchWork, int, float], asyncio.Future[BatchOutcome
 class StoreBase:
     warning: Notification | None = None
     """A notification for the next result."""
+    commands: StagedCommands | None = None
+    """Those of its transaction. Without it, each command commits by itself."""
 
     def __init__(
         self,
@@ -56,7 +59,7 @@ class StoreBase:
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
-        self._schema = Schema(context.indexes, context.searches)
+        self._schema = Schema(context)
         self._counters = Counters()
         """Changes of the current statement other than those in the write buffer."""
         self._scanned_before = 0

@@ -6,7 +6,9 @@ from cluster_core.common.reports.metrics import ExpiryStatus
 from cluster_core.common.scheduling.deadlines import now
 from cluster_core.common.security.read_policy import ReadPolicy
 from cluster_core.common.types import name_of
+from cluster_core.coordinator.statements.execution.services.schema import Schema
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
+from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.notifications import unreachable_servers
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import GraphStatistics, Index, IndexUse, Of
@@ -17,6 +19,11 @@ __all__ = ["StoreSchema"]
 
 
 class StoreSchema(StoreCacheAccess):
+    @property
+    def _own_schema(self) -> Schema:
+        """The schema with the transaction's changes. Plans use only the committed one."""
+        return self._schema if self.commands is None else self.commands.schema
+
     async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
@@ -37,15 +44,16 @@ class StoreSchema(StoreCacheAccess):
         return self._schema.ready(labels)
 
     def expedite_builds(self, indexes: Sequence[Index]) -> None:
-        for index in indexes:
-            if index.state == "building" and (local := self._context.searches.local.get(index.id)):
-                local.pacing.note_delayed_search()
+        self._schema.expedite(indexes)
+
+    def await_at_commit(self, indexes: Sequence[Index]) -> list[Index]:
+        return self._own_schema.await_at_commit(indexes)
 
     def discard_statistics(self, label: str | None) -> None:
         self._context.sampler.discard(label)
 
     async def indexes(self) -> list[Index]:
-        declared = await self._schema.declared(self.snapshot_reader.deadline)
+        declared = await self._own_schema.declared(self.snapshot_reader.deadline)
         self._report(self._schema.progress.describe(declared, now()))  # db.awaitIndexes polls this
         return declared
 
@@ -58,34 +66,46 @@ class StoreSchema(StoreCacheAccess):
         ]
 
     async def indexes_named(self, name: str) -> list[Index]:
-        return await self._schema.named(name, self.snapshot_reader.deadline)
+        return await self._own_schema.named(name, self.snapshot_reader.deadline)
 
     async def indexed_names(self, of: Of) -> set[str]:
         reader, policy = self.snapshot_reader, self._context.policy
         deadline = reader.deadline if reader.consistency == "strong" else None
-        names = await self._schema.indexed_names(of, deadline)
+        names = await self._own_schema.indexed_names(of, deadline)
         return {name for name in names if policy is None or policy.of(of).shows([name])}
 
     def _report(self, details: str) -> None:
         if self.activity is not None:
             self.activity.details = details
 
-    async def create_index(self, index: Index) -> Index | None:
+    def _begin_change(self) -> None:
+        self._begin_side_effect()
+        if self.changes.touched:
+            raise ProcedureCallFailed(
+                "Cannot perform schema updates in a transaction that has performed data updates. "
+                "Commit those first"
+            )
+
+    async def create_index(self, index: Index, *, may_exist: bool = False) -> Index | None:
         if self.activity is None:
             raise InvalidRequest("the creation of an index cannot be replayed")
         if (policy := self._context.policy) and (index.is_constraint or index.kind == "fulltext"):
             _require_visible(index, policy)
-        self._begin_side_effect()
-        existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
+        self._begin_change()
+        existing = await self._own_schema.create(
+            index, self.snapshot_reader.deadline, self.activity, may_exist=may_exist
+        )
         if existing is None:
             self._counters.add_lasting(
                 Effects(constraints_added=1) if index.is_constraint else Effects(indexes_added=1)
             )
         return existing
 
-    async def drop_index(self, index: Index) -> bool:
-        self._begin_side_effect()
-        was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
+    async def drop_index(self, index: Index, *, may_be_gone: bool = False) -> bool:
+        self._begin_change()
+        was_there = await self._own_schema.drop(
+            index, self.snapshot_reader.deadline, may_be_gone=may_be_gone
+        )
         if was_there:
             self._counters.add_lasting(
                 Effects(constraints_removed=1)
@@ -95,8 +115,8 @@ class StoreSchema(StoreCacheAccess):
         return was_there
 
     async def set_expiry(self, index: Index, after_ms: int | None) -> None:
-        self._begin_side_effect()
-        await self._context.expiry.change(index.id, after_ms, self.snapshot_reader.deadline)
+        self._begin_change()
+        await self._own_schema.set_expiry(index, after_ms, self.snapshot_reader.deadline)
 
     async def expiry_statuses(self) -> dict[int, ExpiryStatus]:
         self._begin_unrepeatable()

@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 
 from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
-from cluster_core.common.reports.deployment import Deployment, Notice
+from cluster_core.common.reports.deployment import AdministrationCommands, Deployment, Notice
 from cluster_core.common.reports.statement_statistics import StatementStatistics
 from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.scheduling.deadlines import in_ms
@@ -43,10 +43,15 @@ class StoreServices(StoreBase):
     def deployment(self) -> Deployment:
         return self._context.deployment
 
+    @property
+    def _administration(self) -> AdministrationCommands:
+        commands = self.commands
+        return self.deployment().administration if commands is None else commands.administration
+
     async def administer(
         self, command: str, arguments: Mapping[str, Datum], notify: Callable[[Notification], None]
     ) -> bool:
-        administration, deadline = self.deployment().administration, self.snapshot_reader.deadline
+        administration, deadline = self._administration, self.snapshot_reader.deadline
 
         def report(notice: Notice, description: str) -> None:
             notify(of_command(notice, description))
@@ -56,9 +61,7 @@ class StoreServices(StoreBase):
     async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
         self._begin_unrepeatable()  # a replay has no client
         deadline = min(self.snapshot_reader.deadline, in_ms(self._context.limits.timeout_ms))
-        return await self.deployment().administration.show(
-            subject, arguments, self.client(), deadline
-        )
+        return await self._administration.show(subject, arguments, self.client(), deadline)
 
     def graph_catalog(self) -> AttemptCatalog:
         self._begin_unrepeatable()
