@@ -62,10 +62,10 @@ async def test_a_block_commits_as_a_whole_or_leaves_nothing(shell):
         assert message in shell.err
 
 
-async def test_a_rollback_says_that_indexes_stay(shell):
+async def test_a_rollback_undoes_an_index(shell):
     assert await shell.run(":begin\nCREATE INDEX by_n FOR (a:A) ON (a.n);\n:rollback\n:schema") == 0
-    assert "except for its indexes and constraints" in shell.err
-    assert "by_n" in shell.out
+    assert "1 index added" in shell.out
+    assert "by_n" not in shell.out
 
 
 async def test_the_prompt_runs_nothing_of_a_block_after_its_failure(shell, tmp_path, monkeypatch):

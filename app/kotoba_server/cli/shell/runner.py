@@ -161,9 +161,7 @@ class Runner:
 
     def _result(self, statement: Statement) -> dict[str, Any]:
         self._current = statement
-        answer = self.ask(statement.text, self.transaction.request_fields())
-        self.transaction.observe(answer)
-        return answer
+        return self.ask(statement.text, self.transaction.request_fields())
 
     def _print_result(self, statement: Statement) -> None:
         self._current, output = statement, console(stderr=self._is_saving)
@@ -175,7 +173,6 @@ class Runner:
                 else:
                     print_table(output, answer["columns"], answer["rows"])
                 printed, answer["rows"] = printed + len(answer["rows"]), rows
-        self.transaction.observe(answer)
         if self._as_json:
             _print_json_part(answer, is_first=not printed, is_last=True)
         else:

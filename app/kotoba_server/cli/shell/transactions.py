@@ -21,12 +21,6 @@ __all__ = ["Transaction"]
 _PATH: Final = "/v1/cypher/transactions"
 _TIMEOUT_MS: Final = 600_000
 """Long enough for typing. The server keeps the transaction of a killed shell for this long."""
-_SCHEMA_CHANGES: Final = (
-    "indexes_added",
-    "indexes_removed",
-    "constraints_added",
-    "constraints_removed",
-)
 
 
 class Transaction:
@@ -38,7 +32,6 @@ class Transaction:
         self._server = server
         self._settings = settings
         self._id: str | None = None
-        self._has_changed_schema = False
 
     def request_fields(self) -> Mapping[str, Any]:
         """Return the fields that accompany the next statement."""
@@ -48,9 +41,6 @@ class Transaction:
             raise Misused("the transaction has failed; end it with :rollback")
         return {"transaction": self._id}
 
-    def observe(self, answer: Mapping[str, Any]) -> None:
-        self._has_changed_schema |= any(map(answer["statistics"].get, _SCHEMA_CHANGES))
-
     def begin(self) -> None:
         if self.is_open:
             raise Misused("a transaction is already open; end it with :commit or :rollback")
@@ -58,7 +48,7 @@ class Transaction:
             raise Misused("a transaction cannot read the past; drop --as-of")
         timeout_ms = self._settings.get("timeout_ms", _TIMEOUT_MS)
         self._id = self._send("POST", _PATH, {"timeout_ms": timeout_ms}).json()["id"]
-        self.is_open, self._has_changed_schema = True, False
+        self.is_open = True
 
     def commit(self) -> None:
         transaction_id = self._id
@@ -83,9 +73,8 @@ class Transaction:
         if transaction_id is None:
             return
         self._discard(transaction_id)
-        if self._has_changed_schema or not is_requested:
-            kept = ", except for its indexes and constraints" * self._has_changed_schema
-            print(f"kotoba: the transaction was rolled back{kept}", file=sys.stderr)
+        if not is_requested:
+            print("kotoba: the transaction was rolled back", file=sys.stderr)
 
     def _close(self) -> None:
         if not self.is_open:
