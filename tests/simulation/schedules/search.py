@@ -208,7 +208,9 @@ async def restart_after_a_missed_divergence(world: World) -> None:
     await cypher(node, INDEXES["near"])
     assert await searched(node) == [1], "the damage has no effect"
     await asyncio.sleep(SAVED_S)
-    await divergence.miss_the_repair(world, node)
+    with held(local_index.LocalIndex, "_load"):  # or a later rise of the count discards the copy
+        await divergence.miss_the_repair(world, node)
+        await world.until(node.founded.divergences.count, 10, "the server knows of the divergence")
     assert await searched(node) == [0], "the damage has outlived its replica"
     await asyncio.sleep(SAVED_S)
     await node.crash()
