@@ -175,6 +175,8 @@ def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
     files = {"a.csv": "n\n1\nabout 2\n3\n"}
     ((source, _),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
     assert source.hints == ("n stayed text because of 'about 2' in line 3",)
+    ((source, _),) = planned(tmp_path, {"a.csv": "n\n$1.50\n$3\n"}, ["a.csv"])
+    assert source.hints == ("n stayed text because of '$1.50' in line 2",)
 
 
 @pytest.mark.parametrize(

@@ -47,6 +47,7 @@ _DECLARED: Final[dict[str | None, Precedent]] = {
     "float": "float",
 }
 _HINT_ROWS: Final = 200
+_UNIT_SIGNS: Final = "$€£¥% "
 _TEXT_NULLS: Final = ("NULL", "\\N")
 
 
@@ -341,7 +342,7 @@ def _hints(source: Source, sample: Sample, surveys: Sequence[Survey]) -> Iterato
         listed = ", ".join(names[:8]) + ", …" * (len(names) > 8)
         yield f"{listed} stayed text; --infer-types finds numbers, booleans and dates"
     for survey in (one for one in surveys if one.obstacle):
-        cells = [cell for cell in survey.sampled.cells[:_HINT_ROWS] if cell]
+        cells = [cell.strip(_UNIT_SIGNS) for cell in survey.sampled.cells[:_HINT_ROWS] if cell]
         typed = sum(bool(number_readings(cell) or date_readings(cell)) for cell in cells)
         if survey.obstacle is not None and 2 * typed > len(cells):
             line, text = survey.obstacle
