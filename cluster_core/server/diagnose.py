@@ -11,6 +11,8 @@ from dataclasses import replace
 from itertools import compress
 from typing import Final, NamedTuple
 
+import msgspec
+
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.ports import Clock, StorageState
@@ -19,6 +21,7 @@ from cluster_core.common.reports.status import DamageStatus, IndexStatus, Listed
 from cluster_core.common.reports.usage import ClusterUsage, DurationBucket, ServerUsage
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, group_of
+from cluster_core.common.versioning.versions import V0_10_HELD_LOCKS
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.coordinator.statements.activity.statistics import upper_bound_s
 from cluster_core.errors import KotobaError
@@ -215,6 +218,15 @@ class Diagnostics:
     async def _serve(self, peer: NodeId, request: None) -> Report:
         return self._report()
 
+    def _comparable_surroundings(self) -> Surroundings:
+        """The previous release has another default of ``lock_waits``, and the two mix safely."""
+        surroundings = self._surroundings()
+        if self._node.cluster_version.current >= V0_10_HELD_LOCKS:
+            return surroundings
+        settings = dict(surroundings.uniform_settings)
+        settings.pop("--lock-waits", None)
+        return msgspec.structs.replace(surroundings, uniform_settings=settings)
+
     def _report(self) -> Report:
         node = self._node
         members, damage = node.member_directory.members.present, self._own_damage()
@@ -232,7 +244,7 @@ class Diagnostics:
             ],
             strayed_ms=node.clocks.strayed_ms,
             lag_ms=replication_lag_ms(node),
-            surroundings=self._surroundings(),
+            surroundings=self._comparable_surroundings(),
             failing_tasks=node.supervisor.failing(),
             damage=damage if damage is not None and damage.state != "repairing" else None,
             is_column_cache_too_small=node.column_metrics.is_too_large,

@@ -26,6 +26,9 @@ V0_10_ZONELESS_EXPIRY: Final = 14
 V0_10_ALIAS_CURSORS: Final = 14
 """A cursor that is requested through an alias names its database."""
 
+V0_10_HELD_LOCKS: Final = 14
+"""All servers have the same default of ``lock_waits``, so a difference is worth a warning."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

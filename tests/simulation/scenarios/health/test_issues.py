@@ -1,11 +1,15 @@
 """Tests of cluster diagnostics: the issues that servers detect and report."""
 
 import asyncio
+from functools import partial
+from math import inf
 
 import pytest
 
 from cluster_core import CreateNode
+from cluster_core.server import diagnose
 from cluster_core.server.diagnose import ANSWERS_S
+from cluster_core.server.diagnostics import Surroundings
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import settle
 
@@ -70,3 +74,17 @@ def test_duplicates_in_a_unique_index_are_reported() -> None:
         assert (issue.code, issue.indexes) == ("index_conflicted", ["Person.email"])
 
     play(3, scenario)
+
+
+def test_lock_waits_is_compared_only_after_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(world: World) -> None:
+        await settle(world, 2)
+        for node, policy in zip(world.nodes, ("hold", "yield", "yield"), strict=True):
+            host = partial(Surroundings, uniform_settings={"--lock-waits": policy})
+            node.cluster.lifecycle._diagnostics._surroundings = host
+        assert await codes(world.nodes[0]) == {"settings_differ"}
+        monkeypatch.setattr(diagnose, "V0_10_HELD_LOCKS", inf)
+        await asyncio.sleep(5)
+        assert await codes(world.nodes[0]) == set()
+
+    play(1, scenario)
