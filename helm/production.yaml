@@ -10,5 +10,3 @@ env:
   KOTOBA_NEO4J_BEHAVIOURS: restricted-writes
   # For a program that does not retry its transactions, as with Spring or an object mapper.
   # KOTOBA_ISOLATION: read-committed
-  # For a program whose locks protect work outside the database. By default, a writer preempts an idle holder.
-  # KOTOBA_LOCK_WAITS: hold

@@ -176,7 +176,7 @@ def short_batches(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def brief_locks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pass an idle lock holder at the first look, for tests that write beside their own one."""
+    """End an open transaction's reservation soon, for tests that change what it has read."""
     monkeypatch.setattr("cluster_core.txn.claims.claimant.IDLE_S", 0.1)
 
 

@@ -231,10 +231,10 @@ class LimitConfig:
     """Timeout of a Cypher statement or transaction that does not set its own."""
     cypher_timeout_ms_max: int = _setting(3_600_000, Subject.TIMEOUTS, le=_DAY_MS)
     """Longest timeout of a Cypher statement or transaction."""
-    lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.ISOLATION)
-    """The policy for a write that meets a lock. With yield, it preempts a holder that has been
-    idle for 5 s, and any holder after half of its own timeout. With hold, it waits until its
-    timeout and then fails, as in Neo4j."""
+    lock_waits: Literal["yield", "hold"] = _setting("hold", Subject.ISOLATION)
+    """The policy for a write that meets a lock. With hold, it waits until its timeout and then
+    fails, as in Neo4j. With yield, it preempts a holder that has been idle for 5 s, and any holder
+    after half of its own timeout, so locks do not exclude."""
     isolation: Literal["serializable", "read-committed"] = _setting(
         "serializable", Subject.ISOLATION
     )

@@ -35,7 +35,7 @@ async def test_an_admin_sees_all_settings_but_the_secrets(node):
         ["1", "64", True, "an integer, at least 1, at most 1024"],
     ]
     assert await rows_of(node, f"SHOW SETTINGS 'lock_waits' YIELD {columns}") == [
-        ["yield", "yield", False, "yield or hold"]
+        ["hold", "hold", False, "yield or hold"]
     ]
     rows = await rows_of(node, "SHOW SETTINGS YIELD *")
     assert SECRET not in repr(rows)

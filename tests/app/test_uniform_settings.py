@@ -38,8 +38,8 @@ def test_only_admins_see_the_values():
         ({"memory_bytes_max": 1 << 30, "zone": "a"}, {"memory_bytes_max": 64 << 30}),
         ({"query_log_dir": "a"}, {"query_log_dir": "b"}, {"query_log_stdout": True}),
         ({"import_hosts": "a.example,b.example"}, {"import_hosts": "b.example,a.example"}),
-        ({"lock_waits": "yield"}, {}),
-        ({"lock_waits": "hold"}, None),
+        ({"lock_waits": "hold"}, {}),
+        ({"lock_waits": "yield"}, None),
     ],
 )
 def test_harmless_differences_raise_no_warning(servers):

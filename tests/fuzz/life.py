@@ -68,9 +68,12 @@ __all__ = ["LIFE", "be_restored_and_followed", "live"]
 
 LIFE: Final = replace(
     SIM_CONFIG,
-    limits=replace(HUB_LIMITS, segment_parts_max=4, transaction_detach_edges_max=8),
+    limits=replace(
+        HUB_LIMITS, segment_parts_max=4, transaction_detach_edges_max=8, lock_waits="yield"
+    ),
     replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=1_000),
 )
+"""Under ``yield``, the servers also send the requests of a preemption."""
 
 
 async def live(world: World) -> None:

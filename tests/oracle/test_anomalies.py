@@ -41,8 +41,7 @@ def outcome(anomaly, trace):
 
 @pytest.mark.parametrize("level", ["serializable", "read-committed"])
 def test_a_level_has_the_documented_anomalies(level):
-    """Under ``yield``, a slow machine would let a waiter pass the idle holder."""
-    with kotoba_server(isolation=level, lock_waits="hold") as (bolt_url, _):
+    with kotoba_server(isolation=level) as (bolt_url, _):
         assert observed(bolt_url) == documented(level)
 
 

@@ -136,6 +136,7 @@ async def scraped_versions(http, urls):
 
 async def version_issues(http, url):
     issues = (await http.get(f"{url}/v1/issues")).raise_for_status().json()["issues"]
+    assert "--lock-waits" not in str(issues), "the releases' defaults raise a warning"
     return [issue["summary"] for issue in issues if issue["code"] == "versions_differ"]
 
 
@@ -424,7 +425,6 @@ def assert_a_lock_blocks(workload, server, account):
 
     def is_blocked():
         assert not second.done(), f"the waiter has not waited, and returns {second.result()}"
-        holder.run("RETURN 1").consume()  # an idle holder would be passed
         rows = observer.run("SHOW TRANSACTIONS YIELD transactionId, metaData, status")
         shown = {row["metaData"].get("role"): row for row in rows}
         expected = f"Blocked by: [{shown['holder']['transactionId']}]"
@@ -481,11 +481,11 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
 
         eventually(have_committed, PATIENCE_S, f"commits of every client at {sorted(servers)}")
 
-    def upgrade(name):
+    def upgrade(name, *options):
         assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
         cluster.stop(name)
         commit_at(addresses.keys() - {name})
-        cluster.nodes[name].command = [*current[name], "--isolation=read-committed"]
+        cluster.nodes[name].command = [*current[name], "--isolation=read-committed", *options]
         cluster.start(name)
         cluster.wait_ready(PATIENCE_S)
         commit_at(addresses)
@@ -498,10 +498,10 @@ def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_
         with workload.running():
             commit_at(addresses)
             upgrade("node1")
-            upgrade("node2")
+            upgrade("node2", "--lock-waits=yield")  # whose commits outlast a change of leader
             serializable = {"kotoba.isolation": "serializable"}
             with (
-                open_transaction(workload, "node1", **serializable) as only_commits,
+                open_transaction(workload, "node2", **serializable) as only_commits,
                 open_transaction(workload, "node2", **serializable) as writes_again,
                 open_transaction(workload, "node1", **serializable) as reads_again,
             ):

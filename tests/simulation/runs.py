@@ -181,7 +181,7 @@ def run(
     Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
     upgrades to a simulated next cluster version, except with ``only``, ``turnover`` or
     ``tenant``. With ``cypher_clients`` or ``isolation_clients``, every second seed drops claims at
-    random, and every fourth has ``lock_waits=hold``.
+    random, and half of either kind have ``lock_waits=yield``.
 
     - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
     - ``only``: the kinds of faults to inject (``chaos.py``).
@@ -232,8 +232,8 @@ def run(
     if large_statements:
         config = replace(config, limits=with_small_segments(config.limits))
     takes_locks = cypher_clients or isolation_clients
-    if takes_locks and seed % 4 == 2:
-        config = replace(config, limits=replace(config.limits, lock_waits="hold"))
+    if takes_locks and seed % 4 < 2:
+        config = replace(config, limits=replace(config.limits, lock_waits="yield"))
     if tenant:
         config = replace(config, partition_count=_NEIGHBOUR_PARTITIONS)
     banks: list[Bank] = []

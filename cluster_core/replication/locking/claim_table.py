@@ -312,6 +312,7 @@ class ClaimTable:
         for holder in self.holders.values():
             holder.is_broken |= group in map(group_of_key, _locks_of(holder))
             holder.is_broken |= holder.owner.relies_on_locks and holder in self._reserving
+            holder.is_broken |= any(claim.classes for claim in (holder.kept, holder.granted))
             holder.wake()
 
     def blockers(self, holder: Holder) -> list[Blocker]:

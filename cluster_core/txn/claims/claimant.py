@@ -5,7 +5,7 @@ The life of a request::
     route ──▶ ask the next leader ──granted by all──▶ CURRENT or STALE
       ▲         ▲    │      │
       │         │    │      └─blocked─▶ probe the blockers ──▶ decide ──Fail──▶ WaitFailed
-      │         └────┼───────Wait, Preempt, Lift, Requeue────────┘
+      │         └────┼────Wait, Preempt, Lift, Lapse, Requeue────┘
       └──────────────┘ a leader or a claim is lost: send all claims again
 
 ``requester.py`` routes and asks, ``probes.py`` probes, and ``waiting_policy.py`` decides.
@@ -13,7 +13,7 @@ The life of a request::
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Container, Iterator
 from copy import copy
 from dataclasses import replace
 from enum import Enum, auto
@@ -28,7 +28,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, Unavailable
 from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner
-from cluster_core.replication.locking.claims import Claim
+from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.txn.claims.leader import REVOKED, ClaimLeader, ClaimRequest, Demotion
 from cluster_core.txn.claims.probes import PROBE, chase, probe
@@ -39,6 +39,7 @@ from cluster_core.txn.claims.waiting_policy import (
     Cycle,
     Decision,
     Fail,
+    Lapse,
     Lift,
     Patience,
     Preempt,
@@ -135,6 +136,13 @@ class Claimant:
     """The latest reason for which another transaction got its locks."""
     has_lost_locks = False
     """True if a lock that its client has seen was not held throughout."""
+    is_reservation_a_lock = False
+    """True if the client relies on the reservation, which has read locks or locks on labels."""
+    lapse: Callable[[], None] | None = None
+    """Gives up a reservation that the transaction can do without."""
+    is_confirmed = False
+    """True once :meth:`require_held` has passed. Its client has then asked for the commit."""
+    idle_at = inf
 
     def __init__(self, claimants: Claimants, owner: ClaimOwner) -> None:
         self.owner: Final = owner
@@ -147,7 +155,6 @@ class Claimant:
         self._requester = Requester(claimants.router, claimants.leader, owner)
         self._statement, self._deadlocked_in = 1, 0
         self._has_shown_locks = self._is_acquiring = self._must_resend = self._has_ended = False
-        self._idle_at = inf
         self._waiting_since = inf
         self._waited_s = 0.0
         self._patience_s: float | None = None
@@ -166,23 +173,29 @@ class Claimant:
     @property
     def needs_renewal(self) -> bool:
         """True if the next :meth:`acquire` sends all claims again."""
-        return self._must_resend or self._requester.has_new_leader()
+        return self._must_resend or bool(self._requester.moved_groups())
+
+    @property
+    def must_prove_locks(self) -> bool:
+        """True if the commit has yet to show that no lock was lost, which ``hold`` requires."""
+        has_locks = self._has_shown_locks or self.has_lost_locks
+        return has_locks and not (self._yields or self.is_confirmed or self._has_ended)
 
     def resend_all(self) -> None:
         """Have all claims sent again, because some may have been lost without notice."""
         self._must_resend = True
 
     def status(self) -> Status:
-        return Status(self._statement, now() >= self._idle_at, self.blockers)
+        return Status(self._statement, now() >= self.idle_at, self.blockers, self.lapse is not None)
 
     def begin_statement(self) -> None:
-        self._idle_at = inf
+        self.idle_at = inf
 
     def end_statement(self, expires: float) -> None:
         """Note that the client gets a response, and may rely on the locks until ``expires``."""
         self._statement += 1
-        self._idle_at, self._patience_s = min(within(IDLE_S), part_way(expires, 0.5)), None
-        self._has_shown_locks |= bool(self.claimed.locks or self.claimed.classes)
+        self.idle_at, self._patience_s = min(within(IDLE_S), part_way(expires, 0.5)), None
+        self._has_shown_locks |= bool(self.claimed.locks) or self.is_reservation_a_lock
 
     def end(self, commit: Timestamp = 0, home: GroupId | None = None) -> None:
         """Release all claims. The leader of ``home`` has done so when it proposed the commit."""
@@ -218,18 +231,27 @@ class Claimant:
         self._note_loss()
         self.loss = "preempted"
         self._claimants.metrics.passed += 1
-        log.warning(
-            "transaction %d lost its locks to a writer that could not wait any longer (lock_waits)",
-            self.owner.number,
+        cause = (
+            "to a writer that could not wait any longer (lock_waits)"
+            if self._yields
+            else "because its server did not respond in time, or to a server with lock_waits=yield"
         )
+        log.warning("transaction %d lost its locks %s", self.owner.number, cause)
         if self._is_acquiring:
             self._must_resend = True
         else:
+            # A statement that has got its grant may be about to respond.
+            self.has_lost_locks |= bool(self.claimed.locks) or self.is_reservation_a_lock
             self._release()
 
-    def _note_loss(self) -> None:
+    def _note_loss(self, *, of_locks: bool = True) -> None:
         self.losses += 1
-        self.has_lost_locks |= self._has_shown_locks
+        self.has_lost_locks |= of_locks and self._has_shown_locks
+
+    def _groups_with_locks(self) -> Container[GroupId]:
+        if self.is_reservation_a_lock:
+            return self._requester.leaders
+        return set(map(group_of_key, self.claimed.locks))
 
     # Requests.
 
@@ -255,6 +277,8 @@ class Claimant:
     async def try_acquire(self, claim: Claim, since: Timestamp, deadline: float) -> Acquisition:
         """Like :meth:`acquire`, but give up at the first obstacle, and raise nothing."""
         requester, is_current = self._requester, True
+        if requester.moved_groups():  # routing would hide the loss
+            return Acquisition.NOT_GRANTED
         try:
             for node, share in requester.route(claim).items():
                 request = requester.request(node, self._statement, share, since=since)
@@ -300,23 +324,26 @@ class Claimant:
 
     async def confirm(self, deadline: float) -> None:
         """Note a loss unless each leader, confirmed by a quorum, still has the claims."""
+        await self._confirm(self._requester.leaders, deadline)
+
+    async def _confirm(self, groups: Container[GroupId], deadline: float) -> None:
         try:
-            for node in list(self._requester.asked):
-                request = self._requester.request(node, self._statement, Claim(), confirms=True)
-                await self._requester.send(node, request, deadline)
+            await self._requester.confirm(self._statement, groups, deadline)
         except NoLeader, OutcomeUnknown, Unavailable:
             self._note_loss()
 
     async def require_held(self, deadline: float) -> None:
         """Under ``hold``, raise Conflict unless the locks have been held since they were shown."""
-        if self._yields or not self._has_shown_locks:
+        if not self.must_prove_locks:
             return
-        await self.confirm(deadline)
+        if not self.has_lost_locks:
+            await self._confirm(self._groups_with_locks(), deadline)
         if self.has_lost_locks:
             raise Conflict(
                 "this transaction lost its locks when a partition's leader changed or could not "
                 "be reached, and another may have taken them; try again"
             )
+        self.is_confirmed = True
 
     def _record(self, claim: Claim) -> None:
         self.claimed.add(claim)
@@ -331,8 +358,9 @@ class Claimant:
             await requester.find_leaders(unsent, timeout_s, patience.deadline)
             if self._has_ended:
                 break
-            if requester.has_new_leader():
-                self._note_loss()
+            if moved := requester.moved_groups():
+                locked = self._groups_with_locks()
+                self._note_loss(of_locks=any(group in locked for group in moved))
             if self.needs_renewal:
                 claim, self._must_resend, requester.leaders = self.claimed, False, {}
             try:
@@ -395,6 +423,9 @@ class Claimant:
                     preempts = holders
                 case Lift(holders):
                     lifts = holders
+                case Lapse():
+                    if self.lapse is not None:
+                        self.lapse()
                 case Requeue(cycle):
                     self._requeue(cycle)
                     servers, poll_s = sorted({*requester.leaders.values()}), POLL_S_MIN
@@ -411,7 +442,8 @@ class Claimant:
     async def _probe_and_decide(self, patience: Patience) -> Decision:
         """Probe the blockers, and what they wait for in turn if that can change the decision."""
         router, lock_waits = self._router, self._claimants.limits.lock_waits
-        waiter = Waiter(self.owner, self.blockers, patience, self._deadlocked_in == self._statement)
+        has_lost_deadlock, may_lapse = self._deadlocked_in == self._statement, bool(self.lapse)
+        waiter = Waiter(self.owner, self.blockers, patience, has_lost_deadlock, may_lapse)
         due = min(patience.deadline, max(patience.urgent_at, within(patience.grace_s)))
         statuses = await probe(router, [blocker.owner for blocker in waiter.blockers], due)
         probed_at = now()
@@ -455,6 +487,6 @@ class Claimant:
             )
         return WaitFailed(
             "another transaction held a lock on this data until the timeout; SHOW TRANSACTIONS "
-            "tells who waits for whom (lock_waits)",
+            "tells who waits for whom",
             reason="lock_timeout",
         )

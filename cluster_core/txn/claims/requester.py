@@ -4,7 +4,10 @@ It makes no decisions. Servers are listed in a fixed order, so claims that are r
 not deadlock.
 """
 
+from collections.abc import Container
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
@@ -13,6 +16,7 @@ from cluster_core.graph.evaluation.read_set import PredicateRead
 from cluster_core.replication.locking.claim_table import ClaimOwner
 from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.replication.router import Router
+from cluster_core.replication.waiters import concurrently
 from cluster_core.txn.claims.leader import ACQUIRE, ClaimLeader, ClaimRequest, Demotion, Grant
 from cluster_core.txn.claims.probes import SILENCE_S
 
@@ -41,10 +45,10 @@ class Requester:
 
     # Routing.
 
-    def has_new_leader(self) -> bool:
-        """Return True if a group has another leader than the one that got its claims."""
+    def moved_groups(self) -> list[GroupId]:
+        """Return the groups that have another leader than the one that got their claims."""
         leader_of, known = self._router.ready_leader, self.leaders.items()
-        return any(leader_of(group) not in (node, None) for group, node in known)
+        return [group for group, node in known if leader_of(group) not in (node, None)]
 
     async def find_leaders(self, claim: Claim, timeout_s: float, deadline: float) -> None:
         """Wait ``timeout_s`` for each: a late ``deadline`` must not hide an outage."""
@@ -89,6 +93,15 @@ class Requester:
             self.asked[node] = True
         self.floor = max(self.floor, grant.floor)
         return grant
+
+    async def confirm(self, statement: int, groups: Container[GroupId], deadline: float) -> None:
+        """Have the leaders of ``groups`` confirm with a quorum that they still have the claims."""
+        sent = []
+        for node in self.asked:
+            request = self.request(node, statement, Claim(), confirms=True)
+            if led := [group for group in request.groups if group in groups]:
+                sent.append(self.send(node, replace(request, groups=led), deadline))
+        await concurrently(sent)
 
     # One-way requests to every server that may have claims.
 

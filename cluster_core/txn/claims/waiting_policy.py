@@ -3,25 +3,31 @@
 :func:`decide` is a pure function. ``claimant.py`` calls it whenever a leader has not granted a
 request, and carries out the decision. The setting ``lock_waits`` chooses the column:
 
-=================  ===============================================  =========================
-A waiter meets     ``yield``                                        ``hold``
-=================  ===============================================  =========================
-A dead holder      Preempts it                                      Preempts it
-An idle holder     Preempts it                                      Waits
-Any holder, long   Preempts it after half of its own time           Fails at its deadline
-A deadlock         One member queues its claims again, and goes on  That member fails, if its
-                                                                    client has seen its locks
-=================  ===============================================  =========================
+=================  =========================  ===============================================
+A waiter meets     ``hold``, the default      ``yield``
+=================  =========================  ===============================================
+A dead holder      Preempts it                Preempts it
+An idle holder     Waits                      Preempts it
+Any holder, long   Fails at its deadline      Preempts it after half of its own time
+A deadlock         One member fails, if its   That member queues its claims again, and goes on
+                   client has seen its locks
+=================  =========================  ===============================================
 
-A holder that is preempted loses all its claims, and is left with validation. A read committed
-transaction cannot be replayed after the winner, so in a deadlock it always fails as under ``hold``.
+A holder that is preempted loses all its claims. Under ``hold`` its commit then fails, and under
+``yield`` it is left with validation. A read committed transaction cannot be replayed after the
+winner, so in a deadlock it always fails as under ``hold``.
 
-Every member of a deadlock finds the cycle, and exactly one gives way: the youngest of those whose
-contested claim no client has seen, or else the youngest of all.
+Every member of a deadlock finds the cycle, and exactly one gives way. It is the youngest in the
+first of these groups that has a member:
 
-No write fails for a precision lock, which no client has asked for. Under either setting, a waiter
-*lifts* it after half of its own time, or to end a deadlock that has no unseen claim. Under
-``yield`` it also lifts that of an idle holder. The holder keeps its other claims.
+1. No client has seen its contested claim, which it queues again.
+2. It has a reservation that no client has asked for, which it lets *lapse*.
+3. Its contested claim is a precision lock, which the waiter *lifts*.
+4. All others.
+
+No write fails for a precision lock. A waiter also lifts that of an idle holder, and any after half
+of its own time. The holder keeps its other claims. Nor does a statement wait for an idle holder
+only to reserve: it lets its reservation lapse.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -40,6 +46,7 @@ __all__ = [
     "Cycle",
     "Decision",
     "Fail",
+    "Lapse",
     "Lift",
     "Patience",
     "Preempt",
@@ -67,6 +74,8 @@ class Status(msgspec.Struct, array_like=True, frozen=True):
     is_idle: bool
     """Its client has not sent the next statement for a long time."""
     blockers: list[Blocker]
+    may_lapse: bool = False
+    """As in :class:`Waiter`."""
 
 
 Statuses = Mapping[int, Status]
@@ -95,6 +104,8 @@ class Waiter(NamedTuple):
     has_lost_deadlock: bool = False
     """Its statement has already given up locks that its client has seen. It meets the winner again
     at each further server, and that is the same deadlock."""
+    may_lapse: bool = False
+    """It holds or wants a reservation that it can do without."""
 
 
 class _Contested(IntEnum):
@@ -102,7 +113,8 @@ class _Contested(IntEnum):
 
     KEPT = 0
     PRECISION = 1
-    UNSEEN = 2
+    LAPSING = 2
+    UNSEEN = 3
 
 
 class Cycle(NamedTuple):
@@ -134,6 +146,11 @@ class Lift:
 
 
 @dataclass(frozen=True, slots=True)
+class Lapse:
+    """Give up the own reservation, and keep the locks."""
+
+
+@dataclass(frozen=True, slots=True)
 class Requeue:
     """Give way in a deadlock: queue the own claims behind the request of ``cycle.waiter``."""
 
@@ -147,7 +164,7 @@ class Fail:
     cause: Literal["timeout", "deadlock"]
 
 
-Decision = Wait | Preempt | Lift | Requeue | Fail
+Decision = Wait | Preempt | Lift | Lapse | Requeue | Fail
 
 
 def decide(
@@ -171,15 +188,19 @@ def decide(
     lifted = [
         blocker.owner.number
         for blocker in waiter.blockers
-        if blocker.is_precision_lock
-        and _must_lift(blocker, waiter, statuses, now, yields=lock_waits == "yield")
+        if blocker.is_precision_lock and _must_lift(blocker, waiter, statuses, now)
     ]
     if lifted:
         return Lift(lifted)
+    if waiter.may_lapse and any(statuses[it.owner.number].is_idle for it in waiter.blockers):
+        return Lapse()
     if waiter.blockers and now >= waiter.patience.leaves_queue_at:
         return Fail("timeout")
-    has_graph = waiter.owner.number in statuses
-    if not has_graph or (cycle := cycle_to_break(waiter.owner, statuses)) is None:
+    if waiter.owner.number not in statuses:
+        return Wait()
+    if next(_waiters_in_cycles(waiter.owner, _Contested.LAPSING, statuses), None) is not None:
+        return Lapse()
+    if (cycle := cycle_to_break(waiter.owner, statuses)) is None:
         return Wait()
     may_lose_locks = lock_waits == "yield" and not waiter.owner.relies_on_locks
     if cycle.is_kept and not (may_lose_locks or waiter.has_lost_deadlock):
@@ -196,10 +217,8 @@ def _must_yield(blocker: Blocker, status: Status, patience: Patience, now: float
     return status.is_idle or (is_urgent and blocker.held_ms >= 1000 * patience.grace_s)
 
 
-def _must_lift(
-    blocker: Blocker, waiter: Waiter, statuses: Statuses, now: float, *, yields: bool
-) -> bool:
-    if now >= waiter.patience.lifts_at or (yields and statuses[blocker.owner.number].is_idle):
+def _must_lift(blocker: Blocker, waiter: Waiter, statuses: Statuses, now: float) -> bool:
+    if now >= waiter.patience.lifts_at or statuses[blocker.owner.number].is_idle:
         return True
     return waiter.owner.number in _waiters_in_cycles(blocker.owner, _Contested.PRECISION, statuses)
 
@@ -220,8 +239,10 @@ def _waiters_in_cycles(
     def rank(blocker: Blocker) -> tuple[_Contested, tuple[int, int]]:
         if blocker.is_precision_lock:
             return _Contested.PRECISION, blocker.owner.age
-        is_unseen = blocker.statement == statuses[blocker.owner.number].statement
-        return _Contested.UNSEEN if is_unseen else _Contested.KEPT, blocker.owner.age
+        status = statuses[blocker.owner.number]
+        if blocker.statement == status.statement:
+            return _Contested.UNSEEN, blocker.owner.age
+        return _Contested.LAPSING if status.may_lapse else _Contested.KEPT, blocker.owner.age
 
     highest, reached, waiting = (contested, holder.age), {holder.number}, [holder.number]
     while waiting:

@@ -5,7 +5,8 @@ transaction relies on such a lock, since it does not validate that data. But a l
 leader's memory, and two transactions may each believe that they hold it. So a commit lists its
 locks in its read set, and their partitions take part in it:
 
-1. A read committed transaction prepares only if it has held its locks throughout.
+1. A read committed transaction prepares only if it has held its locks throughout. Under ``hold``,
+   so does a serializable one, unless its leaders have just confirmed that.
 2. Any other prepares only if no read committed transaction holds one of them.
 3. From then on the intent stands for the lock, and outlasts its leader. A read committed
    transaction that is granted the lock waits until that intent is decided (``leader.py``). If the

@@ -113,7 +113,6 @@ async def test_a_transaction_sees_its_own_changes_and_shows_them_at_its_commit(
         assert await session.last_bookmarks()
 
 
-@pytest.mark.usefixtures("brief_locks")
 async def test_one_of_two_conflicting_transactions_gets_a_retryable_error(
     driver: AsyncDriver,
 ) -> None:
@@ -121,8 +120,9 @@ async def test_one_of_two_conflicting_transactions_gets_a_retryable_error(
     raising = "MATCH (c:Counter) SET c.n = c.n + 1 RETURN c.n"
     async with driver.session() as session:
         transaction = await session.begin_transaction()
-        assert await (await transaction.run(raising)).value() == [1]
+        assert await (await transaction.run("MATCH (c:Counter) RETURN c.n")).value() == [0]
         assert await value_of(driver, raising) == 1
+        await (await transaction.run("MATCH (c:Counter) SET c.n = 1")).consume()
         with pytest.raises(TransientError) as lost:
             await transaction.commit()
     assert lost.value.is_retryable()

@@ -91,8 +91,8 @@ def test_settings_reach_the_database_configuration() -> None:
 
 
 def test_lock_waits_is_one_of_two_words(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("KOTOBA_LOCK_WAITS", "hold")
-    assert load_settings(NodeSettings, {}).cluster_config().limits.lock_waits == "hold"
+    monkeypatch.setenv("KOTOBA_LOCK_WAITS", "yield")
+    assert load_settings(NodeSettings, {}).cluster_config().limits.lock_waits == "yield"
     with pytest.raises(SettingError, match="--lock-waits"):
         load_settings(NodeSettings, {"lock_waits": "wait"})
 
@@ -137,7 +137,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting, monkeypatch) ->
         "zone": "eu/1",
         "role": "witness",
         "bolt_read_consistency": "read_your_writes",
-        "lock_waits": "hold",
+        "lock_waits": "yield",
         "row_order": "created",
         "neo4j_behaviours": ("float-lists", "client-timeout-code"),
         "stay_open": True,

@@ -53,7 +53,6 @@ async def admin():
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("brief_locks")
 async def test_a_transaction_is_isolated_and_loses_no_update(admin):
     tx = await admin.begin()
     await admin.run("CREATE ({n: 1})", tx)
@@ -61,9 +60,10 @@ async def test_a_transaction_is_isolated_and_loses_no_update(admin):
     assert (await admin.commit(tx), await admin.numbers()) == (200, [[1]])
     assert await admin.commit(tx) == 422
     first, second = await admin.begin(), await admin.begin()
-    for tx in (first, second):
-        await admin.run("MATCH (a) SET a.n = a.n + 1 RETURN a.n", tx)
-    assert (await admin.commit(first), await admin.commit(second)) == (200, 409)
+    assert [await admin.numbers(tx) for tx in (first, second)] == [[[1]], [[1]]]
+    for tx, status in (first, 200), (second, 409):
+        await admin.run("MATCH (a) SET a.n = 2", tx)
+        assert await admin.commit(tx) == status
     assert await admin.numbers() == [[2]]
 
 

@@ -56,8 +56,8 @@ async def test_openers_share_a_private_server_and_leave_a_folder_that_moves(tmp_
         assert_needs_the_key(first)
         assert "nothing_may_fail" not in str(first.request("GET", "/v1/issues"))
         assert not any(path.stat().st_mode & 0o077 for path in (folder, *folder.rglob("*")))
-        with pytest.raises(kotobadb.OpenFailed, match="with lock_waits='yield', not 'hold'"):
-            kotobadb.open(folder, lock_waits="hold")
+        with pytest.raises(kotobadb.OpenFailed, match="with lock_waits='hold', not 'yield'"):
+            kotobadb.open(folder, lock_waits="yield")
         second = kotobadb.open(folder.name, import_dir=tmp_path / "files", partition_count="1")
         servers = servers_of(folder)
     with second, neo4j.GraphDatabase.driver(second.bolt_url, auth=second.auth) as driver:
@@ -117,12 +117,12 @@ def test_a_killed_server_returns_with_its_settings_and_if_possible_its_ports(tmp
         os.kill(*servers_of(tmp_path), signal.SIGKILL)
         eventually(lambda: not servers_of(tmp_path), 60)
 
-    with kotobadb.open(tmp_path, lock_waits="hold"), kotobadb.open(tmp_path) as db:
+    with kotobadb.open(tmp_path, lock_waits="yield"), kotobadb.open(tmp_path) as db:
         db.cypher("CREATE ()")
         urls = db.http_url, db.bolt_url
         kill()
         assert (count(db), db.http_url, db.bolt_url) == (1, *urls)
-        kotobadb.open(tmp_path, lock_waits="hold").close()
+        kotobadb.open(tmp_path, lock_waits="yield").close()
         kill()
         with eventually(lambda: listener_at(urls[0]), 60) as stranger:
             assert count(db) == 1

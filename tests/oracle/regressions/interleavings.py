@@ -21,7 +21,7 @@ SERVER_OPTIONS: Final = {"inflight_requests_max": _SLOTS}
 _USERS: Final = 250
 _SHARED: Final = 3
 _IDLE_S: Final = 6
-"""Long enough for a waiter to pass an idle holder."""
+"""Long enough for an idle holder's reservation to lapse."""
 _IDLE_EVERY: Final = 25
 _BATCH_EVERY: Final = 4
 _WORK_S: Final = 0.9

@@ -49,7 +49,7 @@ def test_the_tester_sees_who_waits(tmp_path):
         Event(3, error="Neo.ClientError.Statement.ArithmeticError"),
     ]
     merge = {"op": "merge_node", "label": "Counter", "key": {"id": 1}, "properties": {"n": 7}}
-    with real_neo4j(tmp_path) as neo4j, kotoba_server(lock_waits="hold") as kotoba:
+    with real_neo4j(tmp_path) as neo4j, kotoba_server() as kotoba:
         for urls in ([neo4j.url], kotoba):
             with isolation_tester(*urls) as tester:
                 assert tester.run(Schedule(steps, COUNTER), {"run": 1}) == (expected, counter(2))

@@ -9,6 +9,9 @@ from weakref import WeakKeyDictionary
 
 import pytest
 
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import (
+    ReservationLease,
+)
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.locking.claim_table import ClaimTable
@@ -63,4 +66,5 @@ def bounded_attempts():
         before(Evaluation, "__init__", checker.count_loss)  # a new leader
         before(ClaimLeader, "_revoke", checker.count_loss)
         before(ClaimTable, "demote", checker.count_loss)
+        before(ReservationLease, "_lapse", checker.count_loss)
         yield checker

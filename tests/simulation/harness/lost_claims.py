@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-__all__ = ["drop_all_claims", "drop_claims", "drop_claims_at"]
+__all__ = ["drop_all_claims", "drop_claims", "drop_claims_at", "leave_to_validation"]
 
 _MEAN_PAUSE_S = 0.05
 
@@ -24,6 +24,17 @@ async def drop_claims(world, until, on_drop):
 def drop_all_claims(world):
     for node in world.nodes:
         drop_claims_at(node)
+
+
+def leave_to_validation(world):
+    """Drop all claims, as if just after each open transaction's commit had confirmed its locks.
+
+    Both the claims and that confirmation would hide a fault of validation.
+    """
+    drop_all_claims(world)
+    for node in world.nodes:
+        for claimant in node.database.claimants.running.values():
+            claimant.is_confirmed = True
 
 
 def drop_claims_at(node):

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext
+from functools import partial
 from math import inf
 
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from cluster_core.replication.locking.claims import Claim
 from cluster_core.replication.locking.precision_locks import PrecisionMatcher
 from cluster_core.txn import atomic, executor, participant, read_validation
 from cluster_core.txn.claims import claimant, leader, waiting_policy
+from cluster_core.txn.claims.claimant import Claimant
 from cluster_core.txn.claims.leader import ClaimLeader
 from cluster_core.txn.claims.requester import Requester
 from cluster_core.txn.claims.waiting_policy import Cycle
@@ -31,8 +33,9 @@ from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules import lock_waits, precision_locks, progress
+from tests.simulation.schedules import lock_waits, mutual_exclusion, precision_locks, progress
 from tests.simulation.schedules import node_usage as usage
+from tests.simulation.schedules.open_transactions import INCREMENT
 
 __all__ = ["MUTANTS"]
 
@@ -234,6 +237,46 @@ def keeps_the_claims_of_the_dead(patch):
     patch.setattr(ClaimLeader, "_revoke", keep)
 
 
+def commits_after_losing_a_lock(patch):
+    """A commit asks no leader whether the locks have been held."""
+
+    async def trusting(*_):
+        await asyncio.sleep(0)
+
+    patch.setattr(Claimant, "_confirm", trusting)
+
+
+def lists_no_witness(patch):
+    """A commit with changes does not have its partitions check its locks."""
+    patch.setattr(WriteLocks, "_witnesses", lambda _: ())
+
+
+def confirms_locks_without_a_quorum(patch):
+    """A leader vouches for a lock without checking that it still leads."""
+    patch.setattr(leader, "confirm", lambda _: asyncio.sleep(0))
+
+
+def keeps_the_locks_of_an_earlier_term(patch):
+    """A leader that returns takes its old claims for unbroken."""
+    patch.setattr(ClaimTable, "abandon", _nothing)
+
+
+def responds_with_a_revoked_lock(patch):
+    """A revocation counts only for the locks of statements that have responded."""
+    patch.setattr(Claimant, "on_revoked", Claimant._release)
+
+
+def reserves_for_an_idle_job(patch):
+    """A reservation without a lease lasts until its transaction ends."""
+    patch.setattr(claimant, "IDLE_S", 3_600)
+
+
+def fails_in_a_deadlock_with_a_reservation(patch):
+    """A reservation counts as a lock in a deadlock."""
+    status = Claimant.status
+    patch.setattr(Claimant, "status", lambda self: replace(status(self), may_lapse=False))
+
+
 def holds_for_an_idle_transaction(patch):
     """Under ``yield``, a waiter does not preempt a holder for being idle."""
     patch.setattr(claimant, "IDLE_S", 3_600)
@@ -407,14 +450,12 @@ MUTANTS = [
         "no write fails for a precision lock",
         precision_locks.insert_beside_a_holder_that_stays,
         "insert fails",
-        config=lock_waits.HOLD,
     ),
     _seen_by(
         lifts_all_claims,
         "a lifted precision lock leaves the other locks",
         precision_locks.insert_beside_a_holder_that_stays,
         "did not wait",
-        config=lock_waits.HOLD,
     ),
     _seen_by(
         waits_with_its_intents,
@@ -440,25 +481,67 @@ MUTANTS = [
         "only a cycle aborts a waiter",
         lock_waits.wait_in_a_chain,
         "did not wait",
-        config=lock_waits.HOLD,
     ),
     _seen_by(
         keeps_the_claims_of_the_dead,
         "a dead server's claims end",
         lock_waits.outlive_a_holder,
         "dead server",
-        config=lock_waits.HOLD,
+    ),
+    _seen_by(
+        commits_after_losing_a_lock,
+        "a commit fails if a lock was lost",
+        mutual_exclusion.lose_a_lock_without_notice,
+        "both commit",
+    ),
+    _seen_by(
+        lists_no_witness,
+        "a partition prepares a serializable commit only under unbroken locks",
+        partial(mutual_exclusion.lose_a_lock_without_notice, lock=INCREMENT),
+        "both commit",
+    ),
+    _seen_by(
+        confirms_locks_without_a_quorum,
+        "a quorum confirms the leader of a commit's locks",
+        mutual_exclusion.lose_a_lock_at_a_deposed_leader,
+        "both commit",
+    ),
+    _seen_by(
+        keeps_the_locks_of_an_earlier_term,
+        "a lock ends with its leader's term",
+        mutual_exclusion.lose_a_lock_while_its_leader_is_away,
+        "both commit",
+    ),
+    _seen_by(
+        responds_with_a_revoked_lock,
+        "a lock that is revoked before the response is lost",
+        mutual_exclusion.lose_a_lock_before_the_response,
+        "both commit",
+    ),
+    _seen_by(
+        reserves_for_an_idle_job,
+        "an idle transaction's reservation lapses",
+        precision_locks.insert_beside_an_idle_job,
+        "idle job",
+    ),
+    _seen_by(
+        fails_in_a_deadlock_with_a_reservation,
+        "a reservation lapses to end a deadlock",
+        precision_locks.deadlock_with_a_reservation,
+        "without a cause",
     ),
     _seen_by(
         holds_for_an_idle_transaction,
         "a waiter preempts an idle holder",
         lock_waits.pass_an_idle_holder,
         "not passed",
+        config=lock_waits.YIELD,
     ),
     _seen_by(
         holds_until_the_timeout,
         "a waiter preempts any holder before its timeout",
         lock_waits.pass_a_busy_holder,
         "write fails",
+        config=lock_waits.YIELD,
     ),
 ]

@@ -1,9 +1,11 @@
 """Mutants that delete what has not expired."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.expiry import Sweeper
 from cluster_core.cypher.schema.expiry import DueElements
 from cluster_core.jobs.ingest import driver
@@ -80,12 +82,18 @@ def expires_under_the_first_copied_policy(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(puller, "policies_of", lambda indexes: set(policies_of(indexes)))
 
 
-def _mutant(broken: Break, rule: str, schedule: Any, message: str = "") -> Mutant:
+def _mutant(
+    broken: Break,
+    rule: str,
+    schedule: Any,
+    message: str = "",
+    config: ClusterConfig = expiry.CONFIG,
+) -> Mutant:
     return Mutant(
         broken=broken,
         area="Expiry",
         rule=rule,
-        scenario=Everywhere(schedule, config=expiry.CONFIG),
+        scenario=Everywhere(schedule, config=config),
         checker="schedule" if message else "only due expire",
         message=message or "was not due",
         within=4,
@@ -124,6 +132,7 @@ MUTANTS = [
         "expiry waits for a renewal that holds a lock",
         expiry.renew_slowly,
         "has failed a renewal",
+        replace(expiry.CONFIG, limits=replace(expiry.CONFIG.limits, lock_waits="yield")),
     ),
     _mutant(
         expires_restored_data,

@@ -18,9 +18,11 @@ from cluster_core.storage import keys
 from cluster_core.txn import atomic, participant
 from cluster_core.txn.claims import leader
 from cluster_core.txn.claims.claimant import Claimant
+from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import lost_locks, read_committed
+from tests.simulation.schedules.lock_waits import YIELD
 
 __all__ = ["MUTANTS"]
 
@@ -274,11 +276,12 @@ def trusts_every_lock(patch):
 
 
 def _seen_by(broken, rule, schedule, message):
+    config = YIELD if schedule.__module__ == lost_locks.__name__ else SIM_CONFIG
     return Mutant(
         broken=broken,
         area="Read committed",
         rule=rule,
-        scenario=Everywhere(schedule),
+        scenario=Everywhere(schedule, config),
         checker="schedule",
         message=message,
         within=3,

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.isolation.serializable import Serializable
@@ -12,6 +13,7 @@ from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotRe
 from cluster_core.replication.confirmed_leaders import Leader
 from cluster_core.txn import validation_round
 from cluster_core.txn.validation_round import ValidationRounds
+from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import lock_waits, open_transactions, speculation
 
@@ -121,11 +123,11 @@ def trusts_its_locks(patch):
     patch.setattr(RetryLoop, "commit", unvalidated)
 
 
-def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
-    fields = {"checker": "schedule", "within": 3} | fields
-    return Mutant(
-        broken=broken, area="Speculation", rule=rule, scenario=Everywhere(schedule), **fields
-    )
+def _seen_by(
+    broken: Break, rule: str, schedule: Any, config: ClusterConfig = SIM_CONFIG, **fields: Any
+) -> Mutant:
+    fields = {"checker": "schedule", "within": 3, "scenario": Everywhere(schedule, config)} | fields
+    return Mutant(broken=broken, area="Speculation", rule=rule, **fields)
 
 
 MUTANTS = [
@@ -183,5 +185,6 @@ MUTANTS = [
         trusts_its_locks,
         "a commit validates its reads even if it has locked them",
         lock_waits.pass_an_idle_holder,
+        lock_waits.YIELD,
     ),
 ]

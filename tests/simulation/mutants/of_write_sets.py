@@ -9,6 +9,7 @@ from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
+from tests.simulation.schedules.lock_waits import YIELD
 from tests.simulation.schedules.statements import commit_after_a_write
 from tests.simulation.schedules.write_sets import (
     commit_at_new_leaders,
@@ -78,7 +79,7 @@ def forgets_writes_of_earlier_terms(patch: pytest.MonkeyPatch) -> None:
 def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     fields = {"checker": "schedule", "within": 3} | fields
     return Mutant(
-        broken=broken, area="Statements", rule=rule, scenario=Everywhere(schedule), **fields
+        broken=broken, area="Statements", rule=rule, scenario=Everywhere(schedule, YIELD), **fields
     )
 
 

@@ -12,7 +12,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import Conflict
 from cluster_core.scan import local_lookup
 from cluster_core.txn.resolution import IntentResolver
-from tests.simulation.harness.lost_claims import drop_all_claims
+from tests.simulation.harness.lost_claims import leave_to_validation
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import settle
 
@@ -47,7 +47,7 @@ async def commit_a_batch_after(world: World, *rivals: str) -> None:
     node = await _keyed(world)
     transaction, _ = await node.ask(_begin)
     for rival in rivals:
-        drop_all_claims(world)  # they would hide a fault of validation
+        leave_to_validation(world)
         await _cypher(world.nodes[1], rival)
         await asyncio.sleep(2)
     try:

@@ -9,7 +9,7 @@ from cluster_core.errors import Conflict, OutcomeUnknown, RetryError
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.loop import ProcessDied
-from tests.simulation.harness.lost_claims import drop_all_claims
+from tests.simulation.harness.lost_claims import leave_to_validation
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import AT_HOME_S, FIVE_PARTITIONS, at_rest, settle
 
@@ -189,7 +189,7 @@ async def commit_after_a_new_edge(world: World) -> None:
         return transaction
 
     transaction = await node.ask(begin)
-    drop_all_claims(world)
+    leave_to_validation(world)
     await _cypher(node, "MATCH (t:Thing) WITH t LIMIT 1 CREATE (:Other)-[:U]->(t)")
     await world.until(watch.is_level, 10, "all level")
     with suppress(Conflict):

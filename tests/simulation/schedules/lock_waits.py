@@ -13,9 +13,9 @@ from tests.simulation.schedules.open_transactions import INCREMENT, READ, Sessio
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import at_rest, hand_over, leading, read, transact, update
 
-HOLD = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, lock_waits="hold"))
+YIELD = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, lock_waits="yield"))
 TWO_SLOTS = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, inflight_reads_max=2))
-FOUR_WRITES = replace(HOLD, limits=replace(HOLD.limits, inflight_requests_max=4))
+FOUR_WRITES = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, inflight_requests_max=4))
 
 LOCK = "MATCH (x) WHERE elementId(x) = $x SET x._lock = true REMOVE x._lock"
 
@@ -105,7 +105,7 @@ async def read_beside_many_waiters(world):
 
 
 async def wait_in_a_chain(world):
-    """Under ``HOLD``, each of three transactions waits for the one before. That is no deadlock."""
+    """Each of three transactions waits for the one before. That is no deadlock."""
     watch, ((node, x), (other, y), (third, z)) = await prepared(world)
     first, second, last = Session(node), Session(other), Session(third)
     for session, own in (first, x), (second, y), (last, z):
@@ -141,7 +141,7 @@ async def lock_in_a_ring(world):
 
 
 async def outlive_a_holder(world):
-    """Under ``HOLD``, the holder's server dies."""
+    """The holder's server dies."""
     watch, ((node, x), (other, _), (third, _)) = await prepared(world)
     await Session(other).run(INCREMENT, x=x)
     waiter = await waiting(outcome_of(transaction(third, (INCREMENT, x), timeout_ms=10_000)))
@@ -152,7 +152,7 @@ async def outlive_a_holder(world):
 
 
 async def pass_an_idle_holder(world):
-    """One client has two sessions, and commits the second first. Return the first's outcome."""
+    """Needs ``YIELD``. A client commits its second session first. Return the first's outcome."""
     watch, ((node, _), (other, x), _) = await prepared(world)
     idle, began = Session(node), world.loop.time()
     await idle.run(INCREMENT, x=x)
@@ -167,7 +167,7 @@ async def pass_an_idle_holder(world):
 
 
 async def pass_a_busy_holder(world):
-    """An operation has five seconds, and the holder never pauses for long."""
+    """Needs ``YIELD``. An operation has five seconds, and the holder never pauses for long."""
     watch, ((node, _), (other, x), _) = await prepared(world)
     busy = Session(node)
     await busy.run(LOCK, x=x)
@@ -182,7 +182,7 @@ async def pass_a_busy_holder(world):
 
 
 async def alternate_two_sessions(world, **options):
-    """One client changes each of many nodes in a transaction, and then outside it."""
+    """Needs ``YIELD``. A client changes each of many nodes in a transaction, then outside it."""
     watch, ((node, _), (other, _), _) = await prepared(world)
     made = await cypher(node, "UNWIND range(1, 30) AS i CREATE (r) RETURN elementId(r)")
     outer, began = Session(node, **options), world.loop.time()
@@ -195,7 +195,7 @@ async def alternate_two_sessions(world, **options):
 
 
 async def queue_for_longer_than_the_timeout(world):
-    """Each client pauses before its commit, so that taking turns would take four timeouts."""
+    """Needs ``YIELD``. Each client pauses, so that taking turns would take four timeouts."""
     watch, ((node, x), *_) = await prepared(world)
 
     async def increment(number):

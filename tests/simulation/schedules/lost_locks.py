@@ -1,6 +1,7 @@
 """Schedules in which a lock is lost without notice, beside a read committed transaction.
 
-In most, clients lock a *gate*, and then change a node that another server leads.
+In most, clients lock a *gate*, and then change a node that another server leads. They need
+``YIELD``, since otherwise a commit fails for any loss before it has validated anything.
 """
 
 import asyncio

@@ -7,7 +7,7 @@ from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import DeleteNode
 from tests.simulation.clients.workload import History
-from tests.simulation.harness.lost_claims import drop_all_claims
+from tests.simulation.harness.lost_claims import leave_to_validation
 from tests.simulation.schedules.open_transactions import COPY, Session, prepared
 from tests.simulation.schedules.predicates import READ_VERTEX, searching
 from tests.simulation.schedules.progress import cypher
@@ -51,7 +51,7 @@ async def assign_the_stored_value(world):
     text = "MATCH (x), (y) WHERE elementId(x) = $x AND elementId(y) = $y SET x.n = 0, y.m = 1"
     session = Session(node)
     await session.run(text, x=x, y=y)
-    drop_all_claims(world)
+    leave_to_validation(world)
     await update(other, x, n=1)
     with suppress(Conflict):
         await session.commit()

@@ -5,6 +5,7 @@ import asyncio
 from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
 from cluster_core.errors import KotobaError
 from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.clients.workload import History
 from tests.simulation.schedules.lock_waits import outcome_of, waiting
 from tests.simulation.schedules.open_transactions import Session, prepared
@@ -113,4 +114,36 @@ async def insert_beside_a_holder_that_stays(world):
     updated = await waiting(cypher(third, "MATCH (u:User {id: 1}) SET u.seen = true"))
     assert isinstance(await outcome_of(holder.commit()), KotobaError)
     await updated
+    await at_rest(world, watch, History())
+
+
+async def insert_beside_an_idle_job(world):
+    """The job has changed too much for a lease, and the insert is none of its matches."""
+    watch, (node, other, _) = await with_users(world), world.nodes
+    job = Session(node)
+    await job.run("MATCH (u:User) WHERE u.id % 1000 < 200 SET u.n = 1")
+    inserted = await waiting(cypher(other, "CREATE (:User {id: 900})"), IDLE_S - 1)
+    await asyncio.sleep(2)
+    assert inserted.done(), "an idle job holds back an unrelated insert"
+    await inserted
+    updated = await waiting(cypher(other, "MATCH (u:User {id: 1}) SET u.n = 2"), IDLE_S)
+    await job.commit()
+    await updated
+    await at_rest(world, watch, History())
+
+
+async def deadlock_with_a_reservation(world):
+    """The job waits for a lock, whose holder waits only for the job's reservation."""
+    watch, (node, other, _) = await with_users(world), world.nodes
+    await cypher(node, "CREATE (:Counter {n: 0})")
+    count = "MATCH (c:Counter) SET c.n = c.n + 1"
+    job, writer = Session(node), Session(other)
+    await job.run("MATCH (u:User) WHERE u.id % 1000 < 200 SET u.n = 1")
+    await writer.run(count)
+    await writer.run("CREATE (:User {id: 900})")
+    committed = await waiting(outcome_of(writer.commit()))
+    outcomes = [await outcome_of(job.run(count)), await committed]
+    assert not any(isinstance(one, KotobaError) for one in outcomes), "a deadlock without a cause"
+    await job.commit()
+    assert await cypher(node, "MATCH (c:Counter) RETURN c.n") == [[2]]
     await at_rest(world, watch, History())

@@ -26,7 +26,7 @@ from cluster_core.graph.requests.operations import (
 )
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
-from tests.simulation.harness.lost_claims import drop_all_claims
+from tests.simulation.harness.lost_claims import leave_to_validation
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (
     HeldUp,
@@ -91,7 +91,7 @@ class _Stage:
             return transaction
 
         transaction = await self.node.ask(begin)
-        drop_all_claims(self.world)  # they would hide a fault of validation
+        leave_to_validation(self.world)
 
         async def commit() -> Timestamp | None:
             try:

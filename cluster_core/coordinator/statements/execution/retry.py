@@ -89,8 +89,8 @@ _ADVICE: Final[dict[Loss | None, str]] = {
     None: "Lock a node before you read it, or read and write in one statement with a timeout that "
     "covers several attempts",
     "failover": "This transaction lost its locks when a partition's leader changed",
-    "preempted": "That transaction could not wait for this one's locks any longer. Keep "
-    "transactions short, use smaller batches, or set the server's lock_waits to hold",
+    "preempted": "This transaction lost its locks, because its server did not respond in time or a "
+    "server has lock_waits=yield",
     "deadlock": "This transaction gave up its locks to end a deadlock. Lock in the same order "
     "everywhere, or in one statement",
 }
@@ -357,6 +357,8 @@ class RetryLoop:
         assert read_tracker is not None
         has_long_lists = False
         while True:
+            if item is not None and self.locks.must_prove_locks:
+                await self.locks.prepare_proof(store, item, self.deadline)
             sent = self._completed(store, item, keyed, in_segments=has_long_lists)
             self.activity.begin_commit()
             try:
@@ -410,7 +412,8 @@ class RetryLoop:
         else:  # operations do not say which versions they assume
             changes, usage = 0, None
         read_set = reader.read_tracker.read_set(reader.timestamp, changes, usage)
-        if store.changes.superseded or store.changes.locked or self.locks.relies_on_locks:
+        has_locks = self.locks.relies_on_locks or self.locks.must_prove_locks
+        if has_locks or store.changes.superseded or store.changes.locked:
             read_set = self.locks.with_locks(read_set, store, item)
         sent, limits = (
             replace(sent, read_set=read_set, owner=self.locks.owner),

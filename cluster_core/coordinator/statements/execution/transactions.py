@@ -250,13 +250,12 @@ class OpenTransaction:
         on_end = self._activity.client.on_transaction_end
         try:
             isolation.locks.begin_statement(is_commit=True)
-            if self._context.limits.lock_waits == "hold":
-                await isolation.locks.require_held(deadline)
-                deadline = self._step()
             if isolation.store.changes.touched:
                 timestamp = await self._commit_changes(deadline)
+                await isolation.locks.require_held(deadline)  # passes if anything was stored
             else:
                 timestamp = await isolation.end_without_changes(deadline)
+                await isolation.locks.require_held(deadline)
                 await self._commands.commit(deadline)
         except BaseException as error:
             if on_end is not None:

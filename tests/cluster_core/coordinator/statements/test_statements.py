@@ -204,13 +204,13 @@ async def test_a_conflicting_transaction_is_replayed_if_its_results_are_unchange
 ) -> None:
     await rows(cluster, "CREATE (:C {n: 0})")
     quiet, curious = cluster.begin_cypher(), cluster.begin_cypher()
-    made = await quiet.run("MATCH (c:C) SET c.n = c.n + 1 CREATE (d:D) RETURN elementId(d)")
-    await curious.run("MATCH (c:C) SET c.n = c.n + 10 RETURN c.n")
+    made = await quiet.run("MATCH (c:C) CREATE (d:D), (:E {n: c.n + 1}) RETURN elementId(d)")
+    await curious.run("MATCH (c:C) CREATE (e:E {n: c.n + 10}) RETURN e.n")
     await rows(cluster, "MATCH (c:C) SET c.n = c.n + 100")
     await quiet.commit()
     with pytest.raises(Conflict):
         await curious.commit()
-    assert await rows(cluster, "MATCH (c:C), (d:D) RETURN c.n, elementId(d)") == [
+    assert await rows(cluster, "MATCH (d:D), (e:E) RETURN e.n, elementId(d)") == [
         [101, *made.rows[0]]
     ]
 

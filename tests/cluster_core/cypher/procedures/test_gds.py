@@ -510,7 +510,9 @@ async def test_a_transaction_that_conflicts_can_run_again(node):
         await transaction.run("CALL gds.graph.project('again', 'N', 'R')")
         for graph in ("again", "g"):
             await transaction.run("CALL gds.degree.mutate($g, {mutateProperty: 'd'})", {"g": graph})
-        await transaction.run("MATCH (n:N {i: 0}) SET n.visits = coalesce(n.visits, 0) + 1")
+        await transaction.run(
+            "MATCH (n:N {i: 0}), (m:N {i: 1}) SET m.visits = coalesce(n.visits, 0) + 1"
+        )
         if is_disturbed:
             await rows_of(node, "MATCH (n:N {i: 0}) SET n.visits = 10")
         await transaction.commit()
@@ -521,7 +523,7 @@ async def test_a_transaction_that_conflicts_can_run_again(node):
     listed = "CALL gds.graph.list() YIELD graphName, schema RETURN graphName, keys(schema.nodes.N)"
     found = {name: set(keys) for name, keys in await rows_of(node, listed)}
     assert found == {"again": {"d"}, "g": set("div")}
-    assert await value_of(node, "MATCH (n:N {i: 0}) RETURN n.visits") == 11
+    assert await value_of(node, "MATCH (n:N {i: 1}) RETURN n.visits") == 11
 
 
 async def test_an_admin_reaches_the_graphs_of_a_dropped_user_and_of_a_namesake(node):

@@ -105,10 +105,10 @@ async def test_a_transaction_is_not_replayed_with_other_content(cluster, tmp_pat
     transaction = cluster.begin_cypher()
     await transaction.run(f"{PETS} MATCH (o:Owner) SET o.pet = pet.name")
     (tmp_path / "pets.csv").write_text("name\nOther\n")
-    await rows(cluster, "MATCH (o:Owner) SET o.age = 1")
+    await rows(cluster, "CREATE (:Owner)")
     with pytest.raises(Conflict):
         await transaction.commit()
-    assert await rows(cluster, "MATCH (o:Owner) RETURN o.pet") == [[None]]
+    assert await rows(cluster, "MATCH (o:Owner) RETURN o.pet") == [[None], [None]]
 
 
 async def test_the_documented_example_runs(cluster, tmp_path):

@@ -34,7 +34,7 @@ from cluster_core.replication.locking.claims import Claim, Image, group_of_key
 from cluster_core.storage import keys
 from cluster_core.txn.claims.requester import POLL_S_MIN
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.schedules.lock_waits import HOLD
+from tests.simulation.schedules.lock_waits import YIELD
 from tests.simulation.schedules.steps import at_home, at_three_leaders, hand_over
 
 STEP_S = 0.8 * POLL_S_MIN
@@ -63,7 +63,7 @@ def run(script, seed=0):
         assert all(task.done() for task in stage.statements), "a statement still waits"
         await asyncio.gather(*stage.statements)
 
-    play(seed, perform, config={"yield": SIM_CONFIG, "hold": HOLD}[lock_waits])
+    play(seed, perform, config={"yield": YIELD, "hold": SIM_CONFIG}[lock_waits])
     return "\n".join(played) + "\n"
 
 

@@ -21,8 +21,8 @@ from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules import lock_waits, node_usage, progress
 from tests.simulation.schedules.lock_waits import (
-    HOLD,
     LOCK,
+    YIELD,
     move_leader_of,
     outcome_of,
     transaction,
@@ -54,10 +54,10 @@ def test_a_change_of_what_was_used_conflicts(schedule):
         (lock_waits.serve_the_oldest_first, SIM_CONFIG),
         (lock_waits.read_beside_a_blocked_transaction, SIM_CONFIG),
         (lock_waits.read_beside_many_waiters, lock_waits.TWO_SLOTS),
-        (lock_waits.pass_a_busy_holder, SIM_CONFIG),
-        (lock_waits.queue_for_longer_than_the_timeout, SIM_CONFIG),
-        (lock_waits.wait_in_a_chain, HOLD),
-        (lock_waits.outlive_a_holder, HOLD),
+        (lock_waits.pass_a_busy_holder, YIELD),
+        (lock_waits.queue_for_longer_than_the_timeout, YIELD),
+        (lock_waits.wait_in_a_chain, SIM_CONFIG),
+        (lock_waits.outlive_a_holder, SIM_CONFIG),
     ],
 )
 def test_a_waiter_gets_its_turn(schedule, config):
@@ -70,19 +70,19 @@ def test_a_transaction_that_was_passed_learns_what_changed_and_what_to_do():
         assert "changed the property `n` of a node" in detail
         assert "lock_waits" in detail
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 @pytest.mark.parametrize("options", [{}, {"timeout_ms": 5_000}])
 def test_a_client_with_two_sessions_waits_for_itself_only_once(options):
-    play(1, lambda world: lock_waits.alternate_two_sessions(world, **options))
+    play(1, lambda world: lock_waits.alternate_two_sessions(world, **options), config=YIELD)
 
 
 def test_all_members_of_a_deadlock_commit_if_a_replay_can_follow_the_winner():
     async def scenario(world):
         assert await lock_waits.lock_in_a_ring(world) == [None] * 3
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_transaction_that_fails_after_giving_way_learns_of_the_deadlock():
@@ -98,7 +98,7 @@ def test_a_transaction_that_fails_after_giving_way_learns_of_the_deadlock():
         with pytest.raises(Conflict, match="to end a deadlock"):
             await younger.commit()
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_user_who_may_not_write_blocks_no_writer():
@@ -110,7 +110,7 @@ def test_a_user_who_may_not_write_blocks_no_writer():
         await asyncio.wait_for(update(other, x, n=1), 0.2)
         await reader.commit()
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 def test_a_conflict_makes_only_the_same_user_reserve():
@@ -140,7 +140,7 @@ def test_only_the_youngest_member_of_a_deadlock_fails_under_hold():
         assert older == [None, None]
         assert youngest.extra["reason"] == "deadlock"
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 def test_a_statement_that_has_not_responded_gives_way_unnoticed():
@@ -159,7 +159,7 @@ def test_a_statement_that_has_not_responded_gives_way_unnoticed():
         assert await summed == [[22]]
         await migration.commit()
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 def test_every_kind_of_lock_makes_every_kind_of_writer_wait():
@@ -317,10 +317,10 @@ def test_a_waiter_fails_at_its_timeout_under_hold():
         await holder.commit()
         assert await read(node, x) == [1]
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
-@pytest.mark.parametrize(("config", "fails"), [(SIM_CONFIG, False), (HOLD, True)])
+@pytest.mark.parametrize(("config", "fails"), [(YIELD, False), (SIM_CONFIG, True)])
 def test_a_lock_that_a_failover_has_ended_fails_the_commit_only_under_hold(config, fails):
     async def scenario(world):
         _, ((node, _), (other, x), (third, _)) = await prepared(world)
@@ -344,7 +344,7 @@ def test_a_revoked_lock_fails_the_commit_under_hold_even_after_further_statement
         with pytest.raises(Conflict, match="lost its locks"):
             await holder.commit()
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 def test_the_next_statement_that_writes_claims_again_at_a_new_leader():
@@ -358,7 +358,7 @@ def test_the_next_statement_that_writes_claims_again_at_a_new_leader():
         await holder.commit()
         await written
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_claim_whose_release_is_lost_ends_by_itself(monkeypatch):
@@ -372,7 +372,7 @@ def test_a_claim_whose_release_is_lost_ends_by_itself(monkeypatch):
         assert table.holders
         await world.until(lambda: not table.holders, IDLE_S, "the sweep")
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 def test_a_waiter_can_be_terminated():
@@ -388,7 +388,7 @@ def test_a_waiter_can_be_terminated():
         await asyncio.sleep(0.1)
         assert len(other.database.router.scope.claims.holders) == 1
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 @pytest.mark.parametrize("kind", ["batch", "transaction", "operations"])

@@ -6,6 +6,7 @@ from tests.simulation.checks.isolation_levels import Transaction
 from tests.simulation.harness.world import play
 from tests.simulation.runs import run
 from tests.simulation.schedules import lost_locks, read_committed
+from tests.simulation.schedules.lock_waits import YIELD
 
 pytestmark = pytest.mark.simulation
 
@@ -23,7 +24,7 @@ def test_both_levels_keep_their_guarantees_while_locks_are_dropped():
 
 
 def test_a_deletion_that_lost_its_locks_leaves_no_dangling_relationship():
-    play(0, lost_locks.delete_a_node_that_gets_a_link)
+    play(0, lost_locks.delete_a_node_that_gets_a_link, config=YIELD)
 
 
 def test_the_next_holder_of_a_lock_sees_a_commit_that_is_not_yet_acknowledged():

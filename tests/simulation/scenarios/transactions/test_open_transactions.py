@@ -13,6 +13,7 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.txn.claims.waiting_policy import GRACE_S, QUEUED_FRACTION
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import open_transactions
+from tests.simulation.schedules.lock_waits import YIELD
 from tests.simulation.schedules.open_transactions import (
     COPY,
     INCREMENT,
@@ -131,7 +132,7 @@ def test_a_transaction_whose_first_statement_changes_no_value_does_not_conflict(
         assert await session.run(READ, x=x) == [[0]]
         await session.commit()
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_commit_does_not_report_a_duplicate_that_was_deleted_before_the_transaction():
@@ -330,7 +331,7 @@ def test_a_writer_in_a_long_queue_commits_in_its_turn_or_goes_on_without_a_lock(
         assert committed in commits
         assert await read(world.nodes[0], x) == [committed]
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_writer_with_little_time_overtakes_an_idle_holder():
@@ -342,4 +343,4 @@ def test_a_writer_with_little_time_overtakes_an_idle_holder():
         await session.commit()
         assert await read(node, x) == [1]
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)

@@ -9,7 +9,7 @@ from cluster_core.errors import Conflict
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules import precision_locks
-from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
+from tests.simulation.schedules.lock_waits import YIELD, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import Session
 from tests.simulation.schedules.precision_locks import (
     MATCHING,
@@ -23,7 +23,7 @@ from tests.simulation.schedules.precision_locks import (
 from tests.simulation.schedules.progress import cypher
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
-either_policy = pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
+either_policy = pytest.mark.parametrize("config", [YIELD, SIM_CONFIG], ids=["yield", "hold"])
 
 SEARCHES = [
     "MATCH (u:User {id: 1, n: 0})",
@@ -199,14 +199,14 @@ def test_beyond_a_bound_the_whole_label_waits(bound, monkeypatch):
     play(1, scenario)
 
 
-@pytest.mark.full
-def test_an_insert_passes_an_idle_holder():
+@either_policy
+def test_an_insert_passes_an_idle_holder(config):
     async def scenario(world):
         await with_users(world)
         await lapsed(world.nodes[0])
         await asyncio.wait_for(cypher(world.nodes[1], MATCHING), IDLE_S)
 
-    play(1, scenario)
+    play(1, scenario, config=config)
 
 
 @either_policy

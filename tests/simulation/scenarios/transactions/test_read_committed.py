@@ -13,7 +13,7 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.schedules.lock_waits import LOCK, move_leader_of, outcome_of, waiting
+from tests.simulation.schedules.lock_waits import LOCK, YIELD, move_leader_of, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import execute, read, update
@@ -239,7 +239,7 @@ def test_a_failover_fails_a_transaction_only_if_what_it_read_under_its_lock_has_
         assert isinstance(outcome, Conflict) == has_mattered
         assert not has_mattered or outcome.detail.endswith("leader changed.")
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_preempted_transaction_fails_at_its_next_statement_if_its_change_is_outdated():
@@ -253,7 +253,7 @@ def test_a_preempted_transaction_fails_at_its_next_statement_if_its_change_is_ou
         with pytest.raises(Conflict, match="lock_waits"):
             await session.run(READ, x=x)
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_statement_with_too_many_keys_locks_their_label(monkeypatch):
@@ -317,7 +317,7 @@ def test_no_relationship_dangles_if_its_claim_is_lost(is_noticed, has_further_st
         assert "deleted an end" in (await outcome_of(finish())).detail
         assert await cypher(node, "MATCH ()-[r]->() RETURN count(r)") == [[0]]
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 def test_a_merge_outlasts_more_unrelated_writes_than_a_validation_examines():
@@ -361,7 +361,7 @@ def test_a_lock_that_was_lost_can_be_taken_again():
         await session.commit()
         await written
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 @pytest.mark.parametrize("key", ["unique", "plain"])
@@ -400,4 +400,4 @@ def test_a_key_that_another_took_from_a_preempted_merge_is_a_conflict():
         await holder.commit()
         assert isinstance(await undone, Conflict)
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)

@@ -6,9 +6,14 @@ import pytest
 
 from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
 from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.schedules.lock_waits import HOLD, outcome_of, waiting
+from tests.simulation.schedules.lock_waits import LOCK, YIELD, move_leader_of, outcome_of, waiting
 from tests.simulation.schedules.open_transactions import READ, Session, prepared
+from tests.simulation.schedules.precision_locks import (
+    deadlock_with_a_reservation,
+    insert_beside_an_idle_job,
+)
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import execute, update
 
@@ -26,7 +31,7 @@ async def with_users(world):
     return world.nodes
 
 
-@pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
+@pytest.mark.parametrize("config", [YIELD, SIM_CONFIG], ids=["yield", "hold"])
 @pytest.mark.parametrize("statement", [UPDATE, UNLABELLED])
 def test_an_idle_update_by_search_soon_lets_other_writes_pass_and_keeps_its_lock(statement, config):
     async def scenario(world):
@@ -56,6 +61,20 @@ def test_a_read_by_key_stays_reserved():
         written = await waiting(update(other, x, n=1), 1)
         await holder.commit()
         await written
+
+    play(1, scenario)
+
+
+def test_a_read_by_key_is_not_reserved_for_an_idle_client():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        x = (await execute(other, CreateNode((), {"n": 0}))).digest
+        holder = Session(node)
+        await holder.run(READ, x=x)
+        await holder.run(UPDATE, name="u1")
+        await asyncio.sleep(IDLE_S)
+        await update(other, x, m=1)
+        await holder.commit()
 
     play(1, scenario)
 
@@ -146,7 +165,9 @@ def test_a_transaction_with_many_changes_keeps_its_reservation():
     play(1, scenario)
 
 
-@pytest.mark.parametrize(("config", "commits"), [(SIM_CONFIG, 4), (HOLD, 1)], ids=["yield", "hold"])
+@pytest.mark.parametrize(
+    ("config", "commits"), [(YIELD, 4), (SIM_CONFIG, 1)], ids=["yield", "hold"]
+)
 def test_lock_waits_count_against_the_timeout_only_under_hold(config, commits):
     async def scenario(world):
         nodes = await with_users(world)
@@ -181,5 +202,55 @@ def test_a_transaction_that_has_summarized_a_search_keeps_its_reservation(statem
         inserted = await waiting(cypher(other, "CREATE (:User {name: 'a', n: 0})"), 2)
         await session.commit()
         await inserted
+
+    play(1, scenario)
+
+
+def test_an_idle_job_keeps_its_locks_but_not_its_reservation():
+    play(1, insert_beside_an_idle_job)
+
+
+def test_a_job_does_not_wait_for_an_idle_holder_of_what_it_only_reads():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        holder, job = Session(other), Session(node)
+        await holder.run(UPDATE, name="u1")
+        async with asyncio.timeout(IDLE_S + 1):
+            await job.run("MATCH (u:User) WHERE toLower(u.name) <> 'u1' SET u.n = 1")
+        await job.commit()
+        await holder.commit()
+        assert await cypher(node, "MATCH (u:User) RETURN sum(u.n)") == [[250]]
+
+    play(1, scenario)
+
+
+def test_a_job_that_keeps_working_keeps_its_reservation():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        job = Session(node)
+        await job.run("MATCH (u:User) SET u.n = 1 RETURN count(*)")
+        inserted = cypher(other, "CREATE (:User {name: 'new'})")
+        for _ in range(3):
+            inserted = await waiting(inserted, IDLE_S - 1)
+            await job.run("RETURN 1")
+        await job.commit()
+        await inserted
+
+    play(1, scenario)
+
+
+def test_a_reservation_lapses_to_end_a_deadlock():
+    play(1, deadlock_with_a_reservation)
+
+
+def test_a_new_leader_fails_no_commit_for_a_reservation_alone():
+    async def scenario(world):
+        _, ((node, x), (other, _), (third, _)) = await prepared(world)
+        holder = Session(node)
+        await holder.run(LOCK, x=x)
+        await holder.run("MERGE (:Tag {name: 'red'})")
+        await move_leader_of(world, other, third)
+        await holder.run("MERGE (:Tag {name: 'green'})")
+        await holder.commit()
 
     play(1, scenario)

@@ -9,7 +9,7 @@ from cluster_core.errors import Conflict
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.schedules.lock_waits import HOLD, LOCK, outcome_of
+from tests.simulation.schedules.lock_waits import LOCK, YIELD, outcome_of
 from tests.simulation.schedules.open_transactions import INCREMENT, READ, Session, prepared
 from tests.simulation.schedules.steps import execute, read, update
 
@@ -74,7 +74,7 @@ def test_a_transaction_with_a_stale_lock_commits_if_it_neither_sees_nor_loses_an
 
 
 @pytest.mark.usefixtures("any_history")
-@pytest.mark.parametrize("config", [SIM_CONFIG, HOLD], ids=["yield", "hold"])
+@pytest.mark.parametrize("config", [YIELD, SIM_CONFIG], ids=["yield", "hold"])
 @pytest.mark.parametrize("statement", ["UNWIND range(1, 3) AS i RETURN i", "SHOW TRANSACTIONS"])
 def test_a_stale_lock_fails_nothing_that_reads_no_graph(statement, config):
     async def scenario(world):
@@ -126,7 +126,7 @@ def test_a_transaction_that_has_lost_its_locks_does_not_write_back_a_stale_value
         await session.run(f"{X} SET x.n = 0", x=x)
         assert isinstance(await outcome_of(session.commit()), Conflict)
 
-    play(1, scenario)
+    play(1, scenario, config=YIELD)
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.batches import batch, with_emails, with_users
-from tests.simulation.schedules.lock_waits import HOLD, waiting
+from tests.simulation.schedules.lock_waits import waiting
 from tests.simulation.schedules.open_transactions import Session
 from tests.simulation.schedules.progress import cypher
 
@@ -97,7 +97,7 @@ def test_an_operation_fails_with_an_earlier_one_that_the_client_may_repeat(idemp
         states = "MATCH (u:User) RETURN u.state ORDER BY u.id"
         assert await cypher(world.nodes[2], states) == [["second"], [None]]
 
-    play(1, scenario, config=HOLD)
+    play(1, scenario)
 
 
 @pytest.mark.parametrize("idempotency_key", [None, "key"])

@@ -11,6 +11,7 @@ the transaction moves to a strong snapshot, and validates its reads again to kee
 """
 
 from functools import partial
+from itertools import count
 from typing import Final
 
 from cluster_core.common.reports.statement_usage import Usage
@@ -88,11 +89,12 @@ class Serializable(Isolation):
                 return result
             await self._restart()
         result = await self._run_once(statement)
-        for _ in range(2 * ATTEMPTS_MAX):  # lost claims must not keep it from responding
+        for runs in count(1):
             has_read_locks = self.store.changes.has_read_locks
             if await self._claim(statement, result):
                 break
-            if result.rest is not None or not await self._renew():
+            is_last = runs > 2 * ATTEMPTS_MAX  # lost claims must not keep it from responding
+            if is_last or result.rest is not None or not await self._renew():
                 if has_read_locks or self._has_locks(statement):
                     self._note_stale_lock()
                 break
@@ -284,6 +286,7 @@ class Serializable(Isolation):
                     return await self.end_without_changes(deadline)
                 return (await attempts.commit(store, item)).timestamp
             except (Outdated, NameTaken) as error:
+                await self.locks.require_held(deadline)
                 failure = conflict(error, self.locks.loss)
                 if isinstance(error, NameTaken) or not self._history.may_replay(deadline):
                     raise failure from None

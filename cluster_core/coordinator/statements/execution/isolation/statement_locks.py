@@ -90,7 +90,9 @@ class StatementLocks(WriteLocks):
             if not (is_current and await self._are_reads_current(store)):
                 return False
         self._has_escalated |= builder.is_escalated
-        self._keeps_reservation |= self.has_reserved_reads
+        if self.has_reserved_reads:
+            self._keeps_reservation = True
+            self._rely_on_reservation()
         if builder.merged is not None:
             self.merged = builder.merged
             self._lasting.add(self._including(builder.merged, self._lasting))
@@ -147,9 +149,13 @@ class StatementLocks(WriteLocks):
             return super().with_locks(read_sets, store, item)
         if not self.are_intact:  # since the read set was built
             raise lost_lock()
-        witnesses = {key[: keys.GROUP_BYTES]: key for key in self._held.locks}.values()
         unwritten = unwritten_locks(store, item, self._context.router.partitions)
-        return listing_locks(read_sets, unwritten, store.snapshot_reader.timestamp, witnesses)
+        return listing_locks(
+            read_sets, unwritten, store.snapshot_reader.timestamp, self._witnesses()
+        )
+
+    def _may_list_witnesses(self, store: SnapshotStore, item: TransactionItem) -> bool:
+        return self.must_be_held
 
     async def require_intact(self, deadline: float) -> None:
         """Raise Outdated for a lost lock, in a commit that no partition prepares."""

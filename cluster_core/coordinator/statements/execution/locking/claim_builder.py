@@ -31,7 +31,7 @@ from cluster_core.graph.model.values import Value
 from cluster_core.replication.locking.claims import Claim, Image
 from cluster_core.storage import keys
 
-__all__ = ["ClaimBuilder", "Extent", "entity_keys"]
+__all__ = ["LOCKED_MAX", "ClaimBuilder", "Extent", "entity_keys"]
 
 LOCKED_MAX: Final = LISTED_MAX
 """A transaction that changes more elements locks their labels and types instead."""

@@ -13,6 +13,9 @@ would have matched, which would make the replay differ (``precision.py``).
 
 While the reservation lasts, the lock *refines* it: writes that do not match pass, and only other
 claims wait. So two transactions that each change what the other searches still take turns.
+
+No client has asked for a reservation. So once the client is idle, or to end a deadlock, even a
+needed one lapses, with its reads by key. Only what stands for locks stays.
 """
 
 from collections.abc import Callable
@@ -44,7 +47,7 @@ class ReservationLease:
     """The lease on the reservation of one claimant."""
 
     is_needed = False
-    """True once the reservation has to last until the transaction ends."""
+    """True once the reservation has to last for as long as the client keeps working."""
     has_lapsed = False
     """True once a lease has ended. The transaction then reserves only what it must."""
 
@@ -108,9 +111,28 @@ class ReservationLease:
             self._is_running = True
             self._timers.set(self._lapse, within(LEASE_S))
 
+    def allow_lapse(self) -> None:
+        """Let the waiting policy give up the reservation, unless it stands for locks."""
+        self._claimant.lapse = None if self._claimant.is_reservation_a_lock else self._give_up
+
+    def after_response(self) -> None:
+        self.start()
+        self.allow_lapse()
+        if self._claimant.lapse is not None:
+            self._timers.set(self._give_up, self._claimant.idle_at)
+
+    def before_statement(self) -> None:
+        self._timers.clear(self._give_up)
+
     def stop(self) -> None:
         self._is_running = False
         self._timers.clear(self._lapse)
+        self._timers.clear(self._give_up)
+
+    def _give_up(self) -> None:
+        self.stop()
+        self._lasting.reads, self._claimant.lapse = {}, None
+        self._lapse()
 
     def _lapse(self) -> None:
         self._is_running, self.has_lapsed = False, True

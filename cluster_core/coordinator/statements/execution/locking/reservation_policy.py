@@ -79,9 +79,9 @@ class Duration(Enum):
     LEASE = auto()
     """Until it lapses, and leaves a precision lock (``reservation_lease.py``)."""
     REFINED = auto()
-    """Until the transaction ends. Writes pass unless they match its precision lock."""
+    """Until the transaction ends or is idle. Writes pass unless they match its precision lock."""
     UNREFINED = auto()
-    """Until the transaction ends, against every write that it covers."""
+    """As long, against every write that it covers. Read locks outlast an idle time."""
 
 
 def is_large(scanned: int, last_changes: int) -> bool:

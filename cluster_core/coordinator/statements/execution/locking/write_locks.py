@@ -24,12 +24,16 @@ Attempt  Holds
 **Reservations.** Before it responds, a statement of an explicit transaction may also *reserve* what
 the transaction has read. ``reservation_policy.py`` decides that.
 
+**Exclusion.** Under ``hold``, an explicit transaction commits only if it has held its locks
+throughout. Its commit lists one lock in each partition as a *witness*, which the leader checks as
+it prepares. Where that is not enough, the leaders confirm the locks in a round of their own.
+
 Under ``yield``, an explicit transaction that was preempted, or whose turn has not come in time, is
 *optimistic* until its commit: its statements claim nothing. Its client may be the very one that
 its locks would block again. Such a statement only validates its targets.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from cluster_core.common.hlc import first_of_ms
@@ -38,7 +42,11 @@ from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.locking import reservation_policy as policy
-from cluster_core.coordinator.statements.execution.locking.claim_builder import ClaimBuilder, Extent
+from cluster_core.coordinator.statements.execution.locking.claim_builder import (
+    LOCKED_MAX,
+    ClaimBuilder,
+    Extent,
+)
 from cluster_core.coordinator.statements.execution.locking.commit_locks import (
     ReadSets,
     listing_locks,
@@ -60,6 +68,7 @@ from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim
 from cluster_core.replication.locking.precision_locks import PrecisionLock
+from cluster_core.storage import keys
 from cluster_core.txn.claims.claimant import Acquisition, Claimant, Loss, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
@@ -124,6 +133,11 @@ class WriteLocks:
     def loss(self) -> Loss | None:
         return None if self._claimant is None else self._claimant.loss
 
+    @property
+    def must_prove_locks(self) -> bool:
+        claimant = self._claimant
+        return self._is_committing and claimant is not None and claimant.must_prove_locks
+
     # Statements and the end.
 
     def begin_statement(self, *, is_commit: bool = False) -> None:
@@ -133,8 +147,10 @@ class WriteLocks:
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
-        if is_commit and self._lease is not None:
-            self._lease.stop()
+        if self._lease is not None:
+            self._lease.before_statement()
+            if is_commit:
+                self._lease.stop()
 
     def end_statement(self, expires: float) -> float:
         """Return by how much the statement's waits postpone ``expires``, the transaction's timeout.
@@ -152,15 +168,35 @@ class WriteLocks:
 
     def _after_response(self, claimant: Claimant) -> None:
         if claimant.claimed.is_reservation:
-            self._leased().start()
+            self._leased().after_response()
 
     def with_locks(
         self, read_sets: ReadSets, store: SnapshotStore, item: TransactionItem
     ) -> ReadSets:
         """Return the read sets of a commit, with the locks that none of its writes stands for."""
+        if self.must_prove_locks:
+            return listing_locks(read_sets, (), store.snapshot_reader.timestamp, self._witnesses())
         if not (locks := unwritten_locks(store, item, self._context.router.partitions)):
             return read_sets
         return listing_locks(read_sets, locks, store.snapshot_reader.timestamp)
+
+    async def prepare_proof(
+        self, store: SnapshotStore, item: TransactionItem, deadline: float
+    ) -> None:
+        """Confirm the locks, unless the witnesses in the commit of ``item`` can prove them."""
+        claimant = self._begin()
+        needs_round = claimant.has_lost_locks or claimant.is_reservation_a_lock
+        if needs_round or not self._may_list_witnesses(store, item):
+            await claimant.require_held(deadline)
+
+    def _may_list_witnesses(self, store: SnapshotStore, item: TransactionItem) -> bool:
+        """Beside a witness, an unwritten lock would not wait for a prepared earlier holder."""
+        return not unwritten_locks(store, item, self._context.router.partitions)
+
+    def _witnesses(self) -> Collection[bytes]:
+        """Return one lock in each partition, since those of a partition are lost together."""
+        locks = () if self._claimant is None else self._claimant.claimed.locks
+        return {key[: keys.GROUP_BYTES]: key for key in locks}.values()
 
     async def require_held(self, deadline: float) -> None:
         if self._claimant is not None:
@@ -220,6 +256,8 @@ class WriteLocks:
                 reservations=len(self._context.claimants.reserving),
             )
             store.changes.has_read_locks = False
+            if facts.has_read_locks or facts.changed + facts.locked > LOCKED_MAX:
+                self._rely_on_reservation()
             is_current = await self._lock_and_reserve(store, deadline, facts, replayed)
             if not self._is_optimistic:
                 return is_current
@@ -243,6 +281,7 @@ class WriteLocks:
             return await self._claim(store, claim, deadline)
         lease = self._leased()
         lease.keep(merged, claim.reads)
+        lease.allow_lapse()
         if duration is not Duration.LEASE:
             lease.is_needed = True
             lease.stop()
@@ -343,6 +382,10 @@ class WriteLocks:
             )
             self._activity.claimant, self._losses = self._claimant, 0
         return self._claimant
+
+    def _rely_on_reservation(self) -> None:
+        claimant = self._begin()
+        claimant.is_reservation_a_lock, claimant.lapse = True, None
 
     def _leased(self) -> ReservationLease:
         if self._lease is None:

@@ -1,0 +1,52 @@
+"""Tests that two transactions never both commit after holding one lock at once."""
+
+import pytest
+
+from cluster_core.coordinator.statements.execution.isolation import statement_claims
+from cluster_core.coordinator.statements.execution.locking import claim_builder, write_locks
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.lock_waits import LOCK
+from tests.simulation.schedules.mutual_exclusion import (
+    LOSSES,
+    keep_a_lock_while_idle,
+    lose_a_lock_without_notice,
+)
+from tests.simulation.schedules.open_transactions import INCREMENT
+
+pytestmark = pytest.mark.simulation
+
+every_schedule = pytest.mark.parametrize("schedule", [keep_a_lock_while_idle, *LOSSES])
+either_level = pytest.mark.parametrize("isolation", ["serializable", "read-committed"])
+X = "MATCH (x) WHERE elementId(x) = $x"
+
+
+@every_schedule
+def test_only_one_holder_of_a_lock_commits(schedule):
+    play(1, schedule)
+
+
+@either_level
+def test_a_commit_with_changes_proves_its_locks_as_it_prepares(isolation):
+    play(1, lambda world: lose_a_lock_without_notice(world, INCREMENT, isolation=isolation))
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@every_schedule
+@either_level
+@pytest.mark.parametrize(
+    "lock", [LOCK, f"{X} SET x.n = 1", f"{X} CALL apoc.lock.read.nodes([x]) RETURN 1"]
+)
+def test_every_kind_of_lock_excludes(schedule, isolation, lock):
+    play(2, lambda world: schedule(world, lock, isolation=isolation))
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@every_schedule
+@either_level
+def test_a_lock_on_a_label_excludes(schedule, isolation, monkeypatch):
+    for module in claim_builder, statement_claims, write_locks:
+        monkeypatch.setattr(module, "LOCKED_MAX", 1)
+    lock = "MATCH (n) WITH collect(n) AS all CALL apoc.lock.nodes(all) RETURN 1"
+    play(3, lambda world: schedule(world, lock, isolation=isolation))
