@@ -134,7 +134,8 @@ class ExecutionContext:
         limits: LimitConfig,
         prepare: Callable[[str, LimitConfig, str, DynamicOrder], Awaitable[Program]] | None = None,
     ) -> None:
-        self.store = store
+        self.store = self.initial_store = store
+        """``store`` is wrapped while the plan reads the column cache."""
         self.view: GraphView | None = None
         """The column cache at the statement's snapshot, if the plan reads it."""
         self.parameters = parameters

@@ -17,7 +17,6 @@ from cluster_core.cypher.errors import CypherError, ReadOnlyProcedure, argument_
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
-from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import (
     BATCH,
     BULKY,
@@ -159,7 +158,7 @@ class ProcedureInvocation:
         return await program.run(store, parameters, functions, governor, stream=stream)
 
     async def rows_of(self, text: str) -> list[list[Datum]]:
-        store = self.store.uncached if isinstance(self.store, CachedStore) else self.store
+        store = self._run.initial_store
         return (await self.run(await self.prepare(text), store, {}, stream=False)).rows
 
 
