@@ -165,6 +165,7 @@ class CachedStore:
     indexed_names = _forwarded(Store.indexed_names)
     create_index = _forwarded(Store.create_index)
     drop_index = _forwarded(Store.drop_index)
+    await_at_commit = _forwarded(Store.await_at_commit)
     set_expiry = _forwarded(Store.set_expiry)
     expiry_statuses = _forwarded(Store.expiry_statuses)
     graph_stats = _forwarded(Store.graph_stats)
