@@ -10,6 +10,7 @@ export type { CredentialOptions } from "./credentials.js";
 export { isEdge, isNode, isPath, type Path, type Table } from "./cypher.js";
 export * from "./errors.js";
 export type { WebSocketClass } from "./events.js";
+export { float } from "./json.js";
 export type {
   ByKey,
   CreateEdge,

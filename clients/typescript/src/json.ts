@@ -6,6 +6,8 @@
  * - NaN and the infinities are a `number`, encoded in the API as `{"/": {"float": "NaN"}}`.
  */
 
+import type { Scalar } from "./schema.js";
+
 const MANY_DIGITS = /\d{16}/;
 /** Matches whole strings and numbers, so that digits inside one are not taken for an integer. */
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -61,6 +63,18 @@ function bytesOf(base64: string): Uint8Array {
 /** Already serialized JSON. */
 export class Written {
   constructor(readonly text: string) {}
+}
+
+/**
+ * Marks a number to be sent as a float. Otherwise a whole `number`, such as `3.0`, is sent as an
+ * integer. The result is only for sending: as a property, a parameter or an item of a list.
+ */
+export function float(value: number): Scalar {
+  if (typeof value !== "number") throw new TypeError(`float takes a number, not a ${typeof value}`);
+  if (!Number.isInteger(value)) return value;
+  // `toFixed` drops the sign of zero, and uses an exponent from 1e21 on.
+  const written: unknown = new Written(Object.is(value, -0) ? "-0.0" : value.toFixed(1));
+  return written as Scalar;
 }
 
 /**

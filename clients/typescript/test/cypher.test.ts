@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import {
   Client,
+  float,
   isEdge,
   isNode,
   isPath,
@@ -43,6 +44,15 @@ test("properties may be NaN or infinite, and maps that look like them stay maps"
   assert.deepEqual(await new Client("a:1", { fetch }).cypher("MATCH (n) RETURN n, $map"), [
     { n: { ...node, properties: { map: NaN, list: [-Infinity] } }, map: nan },
   ]);
+});
+
+test("a whole number is sent as a float only if it is marked", async () => {
+  const { fetch, asked } = cluster(ok({ columns: [], rows: [] }));
+  const parameters = { a: 3, b: [3, -0, 2.5, 2 ** 60, 1e21, NaN].map(float) };
+  await new Client("a:1", { fetch }).cypher("RETURN $a, $b", parameters);
+  const sent = '"a":3,"b":[3.0,-0.0,2.5,1152921504606846976.0,1e+21,{"/":{"float":"NaN"}}]';
+  assert.ok(asked[0].body.includes(sent), asked[0].body);
+  assert.throws(() => float("3" as never), TypeError);
 });
 
 test("a statement is sent again under the same key", async () => {

@@ -5,6 +5,7 @@ import {
   type Counted,
   type Edge,
   type Entity,
+  float,
   type Graph,
   type Node,
   type PathRow,
@@ -26,6 +27,8 @@ export async function objectsArePlain(client: Client, person: Person): Promise<v
     of: { "/": "bafy" },
     home: { "/": { point: { srid: 4326, x: 13.4, y: 52.5 } } },
   });
+  await client.createNode("Item", { price: float(3), vector: [1, 2].map(float) });
+  await client.write({ op: "create_node", labels: ["Item"], properties: { price: float(3) } });
   // @ts-expect-error: values do not nest
   await client.createNode("Person", { address: { city: "Bern" } });
   // @ts-expect-error: a Date is no value
