@@ -42,13 +42,9 @@ export const client = new Client(root, { ...options, database });
 const clients = new Map([[pageDatabase, client]]);
 
 export function clientOf(name: string): Client {
-  const found = clients.get(name) ?? newClient(name);
+  const found = clients.get(name) ?? new Client(root, { ...options, database: name });
   clients.set(name, found);
   return found;
-}
-
-export function newClient(name: string, ownFetch?: typeof fetch): Client {
-  return new Client(root, { ...options, database: name, fetch: ownFetch });
 }
 
 /** The client of the page's graph. What acts on a result uses {@link clientOf} instead. */

@@ -7,7 +7,7 @@ import { type Table, tableOf } from "./cypher.js";
 import { databasePath } from "./database-paths.js";
 import { type KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
-import { toJson } from "./json.js";
+import { type Parse, toJson } from "./json.js";
 import {
   type ByKey,
   type NodeRef,
@@ -98,6 +98,8 @@ export interface Settings {
   readonly resultBytesMax?: number;
   /** Aborts calls, which throw its reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal;
+  /** @internal The parser of responses, which the dashboard replaces to keep whole floats. */
+  readonly parse?: Parse;
 }
 
 export interface WriteOptions {
@@ -793,7 +795,7 @@ export class Client {
   }
 
   #ask(request: Request): Promise<unknown> {
-    return this.#connection.ask(request, this.#patience);
+    return this.#connection.ask({ ...request, parse: this.#options.parse }, this.#patience);
   }
 
   get #patience(): Patience {

@@ -20,7 +20,7 @@ import {
   Truncated,
   Unreachable,
 } from "./errors.js";
-import { fromJson, toJson } from "./json.js";
+import { fromJson, type Parse, toJson } from "./json.js";
 import { errorOf, errorOfStatus } from "./problems.js";
 import { Attempts, Cluster, type Failure, type Place, type Routed } from "./routing.js";
 import type { ClusterStatus, Database, Problem } from "./schema.js";
@@ -64,6 +64,8 @@ export interface Request extends Routed {
   readonly isOpenEnded?: boolean;
   /** Set to ask for a Cypher result as a stream, and to collect so many bytes of it at most. */
   readonly collectedBytesMax?: number;
+  /** The parser of a successful response. */
+  readonly parse?: Parse | undefined;
 }
 
 /** The timeout and abort signal of a call. */
@@ -267,7 +269,7 @@ export class Connection {
 
   async #read(
     response: Response,
-    { collectedBytesMax }: Request,
+    { collectedBytesMax, parse = fromJson }: Request,
   ): Promise<Failure | { readonly document: unknown }> {
     if (!response.ok) {
       const retryAfterMs = (Number(response.headers.get("Retry-After")) || 0) * 1_000;
@@ -275,11 +277,11 @@ export class Connection {
     }
     this.#see(response.headers.get(SESSION));
     if (collectedBytesMax && !isJson(response)) {
-      const document = await collected(response, collectedBytesMax);
+      const document = await collected(response, collectedBytesMax, parse);
       return "error" in document ? this.#failure(errorOf(document.error), 0) : { document };
     }
     const text = await response.text();
-    return { document: isJson(response) ? fromJson(text) : text };
+    return { document: isJson(response) ? parse(text) : text };
   }
 
   #failure(error: ProblemError, retryAfterMs: number): Failure {

@@ -19,6 +19,8 @@ const NON_FINITE: readonly unknown[] = ["NaN", "Infinity", "-Infinity"];
 /** Marker key used by {@link fromJson}. It cannot collide, because names never contain NUL. */
 const INTEGER = "\0";
 
+export type Parse = typeof fromJson;
+
 /** Parses a JSON response. */
 export function fromJson(text: string): unknown {
   const marked = MANY_DIGITS.test(text) ? text.replace(STRING_OR_NUMBER, markInteger) : text;

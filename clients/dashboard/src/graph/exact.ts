@@ -1,5 +1,5 @@
 /**
- * Exact values, in which a float is a `Written`. A `number` cannot tell the float 3.0 from the
+ * Exact values, in which a whole float is a `Written`. A `number` cannot tell the float 3.0 from the
  * integer 3, and is sent back as an integer.
  */
 
@@ -7,7 +7,7 @@ import { useSignal } from "@preact/signals";
 import { type Client, type Entity, KotobaError } from "kotoba-client";
 import { fromJson, toJson, Written } from "kotoba-client/json";
 import { useEffect } from "preact/hooks";
-import { newClient } from "../client.js";
+import { clientOf } from "../client.js";
 import { drawnDatabase } from "./drawing.js";
 import { isOpen } from "./json.js";
 import { isEdge } from "./names.js";
@@ -20,38 +20,58 @@ const FLOAT = "\0float";
 
 /** Parses JSON, which may also have NaN and Infinity. Throws SyntaxError. */
 export function parseExactly(text: string): unknown {
-  return unmarked(fromJson(marked(text)));
+  const json = marked(text);
+  return json === text ? fromJson(text) : unmarked(fromJson(json));
 }
 
 function marked(json: string): string {
   return json.replace(STRING_OR_NUMBER, (token) => {
-    if (FINITE_FLOAT.test(token)) return toJson({ [FLOAT]: token });
+    const hasFraction = Math.abs(Number(token) % 1) > 0;
+    if (!hasFraction && FINITE_FLOAT.test(token)) return toJson({ [FLOAT]: token });
     return /^(NaN|-?Infinity)$/.test(token) ? toJson(Number(token)) : token;
   });
 }
 
 function unmarked(value: unknown): unknown {
   if (!isOpen(value)) return value;
-  if (Array.isArray(value)) return value.map(unmarked);
-  if (FLOAT in value) return new Written(String(value[FLOAT]));
-  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, unmarked(item)]));
+  return FLOAT in value ? new Written(String(value[FLOAT])) : mapItems(value, unmarked);
 }
 
-async function markingFetch(...request: Parameters<typeof fetch>): Promise<Response> {
-  const response = await fetch(...request);
-  const isEntity = response.ok && /\/(nodes|edges)\/[^/]+$/.test(response.url);
-  return isEntity ? new Response(marked(await response.text()), response) : response;
+function mapItems(listOrMap: object, change: (item: unknown) => unknown): object {
+  if (Array.isArray(listOrMap)) return listOrMap.map(change);
+  return Object.fromEntries(Object.entries(listOrMap).map(([name, item]) => [name, change(item)]));
 }
 
-const clients = new Map<string, Client>();
+/** Returns a client whose responses have exact values, also in statistics and other metadata. */
+export function exactClientOf(database: string): Client {
+  return clientOf(database).using({ parse: parseExactly });
+}
 
-async function readExactly(database: string, entity: Entity): Promise<Entity> {
-  const client = clients.get(database) ?? newClient(database, markingFetch);
-  clients.set(database, client);
-  const found = isEdge(entity)
+/** Returns a copy in which every float is a `number`, for calculations. */
+export function plain<Value>(value: Value): Value {
+  if (value instanceof Written) return Number(value.text) as Value;
+  return isOpen(value) ? (mapItems(value, plain) as Value) : value;
+}
+
+const originals = new WeakMap<Entity, Entity>();
+
+/** Returns the entity to draw for an exact one. {@link originalOf} is the inverse. */
+export function drawable(exact: Entity): Entity {
+  const entity = plain(exact);
+  originals.set(entity, exact);
+  return entity;
+}
+
+/** Returns a drawn entity as its result has it, or else as it is. */
+export function originalOf(entity: Entity): Entity {
+  return originals.get(entity) ?? entity;
+}
+
+function readExactly(database: string, entity: Entity): Promise<Entity> {
+  const client = exactClientOf(database);
+  return isEdge(entity)
     ? client.getEdge(entity.cid, { source: entity.source_cid })
     : client.getNode(entity.cid);
-  return unmarked(await found) as Entity;
 }
 
 /**

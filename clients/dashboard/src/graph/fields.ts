@@ -50,7 +50,7 @@ function parsed(text: string): unknown {
 
 function typeOf(value: unknown): string {
   if (value instanceof Written) return "float";
-  if (typeof value === "number") return Number.isFinite(value) ? "integer" : "float";
+  if (typeof value === "number") return Number.isInteger(value) ? "integer" : "float";
   if (typeof value === "bigint") return "integer";
   if (typeof value === "string" || typeof value === "boolean") return typeof value;
   return Array.isArray(value) ? "list" : (temporalOf(value)?.[0] ?? "JSON");

@@ -50,6 +50,11 @@ export function typedText(value: unknown): string | undefined {
   return TEMPORAL.includes(kind) ? String(content) : undefined;
 }
 
+/** True for an integer or a finite float. */
+export function isNumber(value: unknown): boolean {
+  return Number.isFinite(value) || typeof value === "bigint" || value instanceof Written;
+}
+
 /** True for a list or a map. */
 export function isOpen(value: unknown): value is object {
   const isScalar = value instanceof Uint8Array || value instanceof Written;

@@ -9,7 +9,7 @@ import { encoding } from "../picture/encoding.js";
 import { type Details, details } from "./details.js";
 import { drawnDatabase, remove, selected } from "./drawing.js";
 import { EntityForm } from "./entity-form.js";
-import { useExact } from "./exact.js";
+import { originalOf, useExact } from "./exact.js";
 import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { inReadingOrder, isEdge, isVirtual, nameOf, shortCid } from "./names.js";
@@ -46,7 +46,7 @@ export function Selection({ entity }: { entity: Entity }) {
       {mode.value === "edit" ? (
         <EntityForm entity={entity} onDone={look} />
       ) : (
-        <Properties properties={(isExact ? exact : entity).properties} />
+        <Properties properties={(isExact ? exact : originalOf(entity)).properties} />
       )}
       {mode.value === "history" && <Versions cid={entity.cid} />}
       {mode.value === "look" && !isEdge(entity) && known && <Neighbours details={known} />}

@@ -3,16 +3,16 @@
 import { useSignal } from "@preact/signals";
 import type { Version } from "kotoba-client";
 import { useEffect } from "preact/hooks";
-import { clientOf } from "../client.js";
 import { Time } from "../parts.js";
 import { drawnDatabase } from "./drawing.js";
+import { exactClientOf } from "./exact.js";
 import { lineOf } from "./json.js";
 
 export function Versions({ cid }: { cid: string }) {
   const versions = useSignal<readonly Version[]>([]);
   const why = useSignal("");
   useEffect(() => {
-    clientOf(drawnDatabase.peek())
+    exactClientOf(drawnDatabase.peek())
       .history(cid, { limit: 20 })
       .then((found) => (versions.value = found))
       .catch((error: Error) => (why.value = error.message));

@@ -2,6 +2,7 @@
 
 import { batch } from "@preact/signals";
 import type { Client } from "kotoba-client";
+import { toJson } from "kotoba-client/json";
 import { pageClient, pageDatabase } from "../client.js";
 import { unquoted } from "../cypher/quoting.js";
 import { draw } from "../graph/drawing.js";
@@ -84,12 +85,18 @@ async function runParam(client: Client, statement: string, argument: string): Pr
 async function assign(client: Client, argument: string): Promise<void> {
   const { name, expression } = ASSIGNMENT.exec(argument)?.groups ?? {};
   if (name && expression) {
-    const json = isValidJson(expression) ? expression : lineOf(await evaluate(client, expression));
+    const json = isValidJson(expression) ? expression : jsonOf(await evaluate(client, expression));
     setParameter(unquoted(name), json);
   } else if (argument.startsWith("{")) {
     for (const [key, value] of Object.entries((await evaluate(client, argument)) ?? {}))
-      setParameter(key, lineOf(value));
+      setParameter(key, jsonOf(value));
   } else throw new SyntaxError("Write :param name => value, or :param {name: value}.");
+}
+
+/** Formats a value for a parameter's field, which would take `NaN` or `Infinity` for a string. */
+function jsonOf(value: unknown): string {
+  const line = lineOf(value);
+  return isValidJson(line) ? line : toJson(value);
 }
 
 async function evaluate(client: Client, expression: string): Promise<unknown> {

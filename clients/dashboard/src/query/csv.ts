@@ -1,7 +1,7 @@
 /** CSV export of a result (RFC 4180), safe to open in a spreadsheet. */
 
 import type { Edge, Entity, Node } from "kotoba-client";
-import { valueText } from "../graph/json.js";
+import { isNumber, valueText } from "../graph/json.js";
 import { type Column, columnsOf } from "./columns.js";
 import type { Result } from "./result.js";
 
@@ -37,7 +37,7 @@ function identifying(column: Column): Column[] {
 
 function fieldOf(value: unknown): string {
   if (value === null || value === undefined) return "";
-  if (typeof value === "bigint" || Number.isFinite(value)) return String(value);
+  if (isNumber(value)) return valueText(value);
   const text = valueText(value).replace(FORMULA, "'$&");
   // Semicolons and tabs are quoted too, since a spreadsheet may split at them.
   return /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;

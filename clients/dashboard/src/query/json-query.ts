@@ -2,7 +2,7 @@
 
 import type { Client, CypherAnswer, Operation } from "kotoba-client";
 import { tableOf } from "kotoba-client/cypher";
-import { fromJson } from "kotoba-client/json";
+import { parseExactly, plain } from "../graph/exact.js";
 import type { Result } from "./result.js";
 
 export function isJson(text: string): boolean {
@@ -19,17 +19,23 @@ export async function runJson(client: Client, statement: string): Promise<Result
   }
   const page = await client.query(request as never);
   const truncated = page.truncated || page.cursor !== null;
-  return { statement, ...tabulate(page), changes: "", truncated, statistics: page.statistics };
+  return {
+    statement,
+    ...tabulate(page),
+    changes: "",
+    truncated,
+    statistics: plain(page.statistics),
+  };
 }
 
 function parse(json: string): object {
-  let request: object;
   try {
-    request = fromJson(json) as object;
+    JSON.parse(json); // reports positions in the text as it was typed
   } catch (error) {
     const why = (error as Error).message.replace(/ in JSON| \(line.*/g, "");
     throw new SyntaxError(`This is not valid JSON: ${why}. Names and strings need double quotes.`);
   }
+  const request = parseExactly(json) as object;
   return "query" in request && request.query instanceof Object ? request.query : request;
 }
 

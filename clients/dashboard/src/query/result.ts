@@ -12,6 +12,7 @@ import {
 } from "kotoba-client";
 import { tableOf } from "kotoba-client/cypher";
 import { usedDatabase } from "../cypher/use-clause.js";
+import { plain } from "../graph/exact.js";
 import { number } from "../parts.js";
 
 export interface Result {
@@ -19,6 +20,7 @@ export interface Result {
   /** The database that it came from. */
   readonly database?: string | undefined;
   readonly columns: readonly string[];
+  /** The values are exact: a whole float is a `Written`. */
   readonly rows: readonly Readonly<Record<string, unknown>>[];
   /** A summary such as `2 nodes created, 1 property set`. Empty if nothing changed. */
   readonly changes: string;
@@ -37,8 +39,8 @@ export function resultOf(statement: string, table: Table): Result {
     columns,
     rows: table,
     changes,
-    statistics,
-    plan,
+    statistics: plain(statistics),
+    plan: plain(plan),
     notifications,
   };
 }

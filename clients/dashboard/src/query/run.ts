@@ -2,10 +2,11 @@
 
 import { batch } from "@preact/signals";
 import { type Client, type Graph, KotobaError, ProblemError, Truncated } from "kotoba-client";
-import { clientOf, pageDatabase } from "../client.js";
+import { pageDatabase } from "../client.js";
 import { offsetOf, type Statement, statementsIn } from "../cypher/script.js";
 import { countAll } from "../graph/contents.js";
 import { draw } from "../graph/drawing.js";
+import { drawable, exactClientOf } from "../graph/exact.js";
 import { graphOf } from "../graph/graphs.js";
 import { countUsed } from "../graph/used-contents.js";
 import { count } from "../parts.js";
@@ -87,7 +88,7 @@ async function runAll(
   for (const [i, statement] of statements.entries()) {
     progress.value = statements.length > 1 ? `${i + 1} of ${statements.length}` : "";
     try {
-      const found = await execute(clientOf(database).using({ signal }), statement.text);
+      const found = await execute(exactClientOf(database).using({ signal }), statement.text);
       if (found) done.push({ ...found, database: found.database ?? database });
       if (/^:\s*use\b/.test(statement.text)) database = editorDatabase.peek();
       notes.push(...notificationsOf(found, script, statement));
@@ -125,7 +126,7 @@ export async function show(chosen: Result, all = results.peek()): Promise<void> 
   let graph: Graph | undefined;
   let warning: string | undefined;
   try {
-    ({ warning, ...graph } = await graphOf(database, entitiesIn(chosen.rows)));
+    ({ warning, ...graph } = await graphOf(database, entitiesIn(chosen.rows).map(drawable)));
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error;
     warning = `The graph cannot be drawn: ${error.message}`;

@@ -6,7 +6,8 @@ import { type ComponentChildren, createContext, Fragment } from "preact";
 import { useContext, useMemo } from "preact/hooks";
 import { quoted } from "../cypher/quoting.js";
 import { drawing, drawnDatabase, extend, selected } from "../graph/drawing.js";
-import { lineOf, typedText } from "../graph/json.js";
+import { drawable } from "../graph/exact.js";
+import { isNumber, isOpen, lineOf, typedText } from "../graph/json.js";
 import { EdgeSymbol, NodeSymbol } from "../graph/looks.js";
 import { nameOf } from "../graph/names.js";
 import { number } from "../parts.js";
@@ -26,7 +27,7 @@ export function Table({ result, isPinned = false }: { result: Result; isPinned?:
   const rows = result.rows.slice(0, extended.value.result === result ? extended.value.rows : ROWS);
   const columns = useMemo(() => columnsOf(result), [result]);
   const classes = columns.map(({ valueIn }) =>
-    rows.some((row) => typeof valueIn(row) === "number") ? "number" : "",
+    rows.some((row) => isNumber(valueIn(row))) ? "number" : "",
   );
   return (
     <div
@@ -89,8 +90,7 @@ function Value({ value }: { value: unknown }) {
     );
   }
   if (Array.isArray(value)) return <Items entries={value.map((one) => ["", one])} within="[]" />;
-  const isMap =
-    typeof value === "object" && value && !(value instanceof Uint8Array || "/" in value);
+  const isMap = isOpen(value) && !("/" in value);
   return isMap ? (
     <Items entries={Object.entries(value)} within="{}" />
   ) : (
@@ -131,7 +131,7 @@ function PathValue({ path: { nodes, edges } }: { path: Path }) {
 function NodeButton({ node }: { node: Node }) {
   const choose = (): void => {
     if (!drawing.value.nodes.has(node.cid))
-      extend(drawnDatabase.value, { nodes: [node], edges: [] });
+      extend(drawnDatabase.value, { nodes: [drawable(node) as Node], edges: [] });
     selected.value = node.cid;
   };
   return (
