@@ -210,3 +210,11 @@ def test_leaving_a_picture_just_after_a_resize_raises_no_error(page):
         }"""
     )
     assert errors == []
+
+
+@pytest.mark.full
+def test_an_endless_read_is_stopped_and_marked_as_truncated(visitor: Visitor) -> None:
+    page = visitor.open()
+    run(page, "UNWIND range(1, 100000) AS n RETURN n, apoc.text.repeat('x', 100000) AS text")
+    expect(page.get_by_role("status").filter(has_text="truncated")).to_be_visible()
+    expect(page.get_by_role("columnheader")).to_have_text(["n", "text"])
