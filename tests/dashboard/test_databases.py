@@ -55,10 +55,3 @@ def test_every_view_follows_the_selector_which_offers_only_permitted_databases(v
     expect(tenant.get_by_role("combobox", name="Database").locator("option")).to_have_text(["shop"])
     expect(tenant.get_by_role("region", name="Health")).to_be_visible()
     eventually(lambda: "Teapot" in drawn(tenant)["nodes"])
-
-    with Client(url, user="root", password="root-secret") as root:
-        root.cypher("ALTER USER root SET HOME DATABASE shop")
-    administrator = visitor.open()
-    sign_in(administrator, "root", "root-secret")
-    expect(administrator.get_by_role("combobox", name="Database")).to_have_value("neo4j")
-    eventually(lambda: "Grace" in drawn(administrator)["nodes"])

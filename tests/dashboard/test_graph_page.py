@@ -380,8 +380,8 @@ def test_the_small_buttons_perform_their_actions(page: Any) -> None:
     expect(page.get_by_text("Queries that you run appear here.")).to_be_attached()
 
     unanswered: list[Any] = []
-    page.route("**/v1/cypher", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)
-    with page.expect_request("**/v1/cypher"):
+    page.route("**/neo4j/cypher", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)
+    with page.expect_request("**/neo4j/cypher"):
         page.get_by_role("button", name="Run", exact=True).click()
     page.get_by_role("button", name="Stop", exact=True).click()
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_visible()

@@ -39,7 +39,7 @@ const options = {
 /** The client for the state of the cluster. It works without access to the default database. */
 export const client = new Client(root, { ...options, database });
 
-const clients = new Map([[pageDatabase, client]]);
+const clients = new Map<string, Client>();
 
 export function clientOf(name: string): Client {
   const found = clients.get(name) ?? new Client(root, { ...options, database: name });
