@@ -95,6 +95,7 @@ class Holder:
 
     __slots__ = (
         "_matchers",
+        "abandoned",
         "changed",
         "granted",
         "held_back",
@@ -119,6 +120,8 @@ class Holder:
         """When it first held a claim, or else first asked for one."""
         self.is_broken = False
         """True if this server has stopped leading a partition in which it had a lock."""
+        self.abandoned: set[GroupId] = set()
+        """The groups that this server has stopped leading while the owner had a reservation."""
         self.changed: asyncio.Future[None] | None = None
         self._matchers: list[ReadSetMatcher] | None = None
 
@@ -312,7 +315,8 @@ class ClaimTable:
         for holder in self.holders.values():
             holder.is_broken |= group in map(group_of_key, _locks_of(holder))
             holder.is_broken |= holder.owner.relies_on_locks and holder in self._reserving
-            holder.is_broken |= any(claim.classes for claim in (holder.kept, holder.granted))
+            if holder in self._reserving:
+                holder.abandoned.add(group)
             holder.wake()
 
     def blockers(self, holder: Holder) -> list[Blocker]:

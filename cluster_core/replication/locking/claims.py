@@ -82,7 +82,7 @@ class Claim(msgspec.Struct, array_like=True):
     is_for_retry: bool = False
     """True if the reservation was taken after a failed attempt, to protect the next one."""
     targets: list[Image] = []
-    """The images of the latest request that matter only to such a reservation."""
+    """The images of the latest request that matter only to such a reservation, or to classes."""
 
     def __bool__(self) -> bool:
         return bool(
@@ -159,10 +159,12 @@ class Claim(msgspec.Struct, array_like=True):
     def waits_for(self, other: Claim) -> bool:
         """Return True if a request for this claim cannot pass ``other``, which is held or queued.
 
-        A retry would fail again if another transaction could lock what it is about to find.
+        A retry would fail again if another transaction could lock what it is about to find, and
+        a lock on a label would not exclude.
         """
         return self.conflicts_with(other) or (
-            other.is_for_retry and self._changes_matches(self.targets, other)
+            (other.is_for_retry or bool(other.classes))
+            and self._changes_matches(self.targets, other)
         )
 
     def _writes_into(self, other: Claim) -> bool:

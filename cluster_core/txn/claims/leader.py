@@ -221,10 +221,14 @@ class ClaimLeader:
         known = self._table.holders.get(request.owner.number)
         if request.is_continued and (known is None or known.is_broken):
             raise NoLeader("the earlier claims of this transaction are lost")
+        if request.confirms and known and not known.abandoned.isdisjoint(request.groups):
+            raise NoLeader("another leader did not know of this transaction's reservation")
         if self._sweeping is None:
             self._sweeping = spawn(self._sweep())
         holder = self._table.request(request.owner, request.statement, request.claim)
         holder.is_broken = False
+        if not request.is_continued:
+            holder.abandoned.clear()
         return holder
 
     def _require_held(self, holder: Holder, request: ClaimRequest) -> list[Evaluation]:

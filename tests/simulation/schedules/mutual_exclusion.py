@@ -7,12 +7,12 @@ import asyncio
 from unittest.mock import patch
 
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
-from cluster_core.errors import Conflict
+from cluster_core.errors import Conflict, KotobaError
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.lost_claims import drop_all_claims
 from tests.simulation.schedules.lock_waits import LOCK, outcome_of, transaction, waiting
 from tests.simulation.schedules.open_transactions import Session, prepared
-from tests.simulation.schedules.steps import hand_over, leading, replica_of, set_links
+from tests.simulation.schedules.steps import hand_over, leading, read, replica_of, set_links
 
 __all__ = ["LOSSES", "keep_a_lock_while_idle"]
 
@@ -88,10 +88,12 @@ async def lose_a_lock_at_a_deposed_leader(world, lock=LOCK, **options):
 
     await asyncio.gather(other.ask(depose), third.ask(depose))
     await world.until(lambda: replica.leader not in (None, node.name), 0.4, "a new leader", 0.001)
-    rival = Session(other, **options)
-    await rival.run(LOCK, x=x)
-    await _require_failure(holder)
-    await rival.commit()
+    await Session(other, **options).run(LOCK, x=x)
+    committed = asyncio.ensure_future(outcome_of(holder.commit()))
+    await asyncio.sleep(0.5)
+    set_links(world, node, other, third, cut=False)
+    assert isinstance(await committed, KotobaError), _BOTH
+    assert await read(other, x) == [0], _BOTH  # the outcome may be unknown to the holder
 
 
 async def lose_a_lock_before_the_response(world, lock=LOCK, **options):

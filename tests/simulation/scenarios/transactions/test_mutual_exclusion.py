@@ -3,12 +3,18 @@
 import pytest
 
 from cluster_core.coordinator.statements.execution.isolation import statement_claims
-from cluster_core.coordinator.statements.execution.locking import claim_builder, write_locks
+from cluster_core.coordinator.statements.execution.locking import (
+    claim_builder,
+    reservation_policy,
+    write_locks,
+)
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.lock_waits import LOCK
 from tests.simulation.schedules.mutual_exclusion import (
     LOSSES,
     keep_a_lock_while_idle,
+    lose_a_lock_at_a_deposed_leader,
+    lose_a_lock_before_the_response,
     lose_a_lock_without_notice,
 )
 from tests.simulation.schedules.open_transactions import INCREMENT
@@ -43,10 +49,20 @@ def test_every_kind_of_lock_excludes(schedule, isolation, lock):
 
 @pytest.mark.slow
 @pytest.mark.full
-@every_schedule
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        keep_a_lock_while_idle,
+        lose_a_lock_without_notice,
+        lose_a_lock_at_a_deposed_leader,
+        lose_a_lock_before_the_response,
+    ],
+)
 @either_level
 def test_a_lock_on_a_label_excludes(schedule, isolation, monkeypatch):
+    """Every server has such a lock, so a change of leader alone does not let the rival in."""
     for module in claim_builder, statement_claims, write_locks:
         monkeypatch.setattr(module, "LOCKED_MAX", 1)
+    monkeypatch.setattr(reservation_policy, "CHANGES_MAX", 1)
     lock = "MATCH (n) WITH collect(n) AS all CALL apoc.lock.nodes(all) RETURN 1"
     play(3, lambda world: schedule(world, lock, isolation=isolation))
