@@ -7,6 +7,7 @@ import pytest
 
 import kotobadb
 from cluster_core.common import liveness_file
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.storage.folder_lock import FolderLock
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -68,7 +69,7 @@ def test_the_folder_of_a_running_server_is_refused(tmp_path):
 
 
 def test_a_refusal_leaves_the_server_of_a_once_opened_folder_its_liveness_file(tmp_path):
-    lock = FolderLock(unpack("format-12", tmp_path))
+    lock = FolderLock(unpack(f"format-{FORMAT_VERSION}", tmp_path))
     SharedFolder(tmp_path).state.mkdir()
     with pytest.raises(kotobadb.OpenFailed, match="a server is running"):
         kotobadb.open(tmp_path)
