@@ -1,6 +1,6 @@
 """Decides when a property is searched for values of another type than a statement compares it with.
 
-The planner's sample of a label costs nothing, and settles the ordinary cases: it has such a value,
+The planner's sample of a label costs little, and settles the ordinary cases: it has such a value,
 or it has only the right type and the statement has found something. But a sample can be outdated or
 miss a rare value. Other cases are therefore searched too, at intervals that double while in vain.
 """
@@ -16,7 +16,7 @@ __all__ = ["SCANNED_MAX", "MismatchSuspicion"]
 
 SCANNED_MAX: Final = 2_000
 """The entries that a search scans. With an index, that suffices for a label of any size."""
-PAUSE_S: Final = (0.01, 60.0)
+PAUSE_S: Final = (1.0, 60.0)
 """The first and the longest interval."""
 PAUSED_MAX: Final = 10_000
 
@@ -27,14 +27,15 @@ class MismatchSuspicion:
         self._pauses: dict[Mismatch, tuple[float, float]] = {}
         """The end and the length of the pause after a search in vain."""
 
-    def is_due(self, mismatch: Mismatch, *, has_result: bool) -> bool:
+    async def is_due(self, mismatch: Mismatch, *, has_result: bool) -> bool:
         is_of_nodes, labels, key = mismatch.where
+        if "\0" in "".join(labels):
+            return False
         if has_result and not labels:  # other labels may well use the key in their own way
             return False
-        sample = self._sampler.latest(
-            VERTEX if is_of_nodes else EDGE, labels[0] if labels else None
-        )
-        if sample is not None and (types := sample.types_of(key)):
+        kind, label = VERTEX if is_of_nodes else EDGE, labels[0] if labels else None
+        sample = self._sampler.latest(kind, label) or await self._sampler.of(kind, label)
+        if types := sample.types_of(key):
             if not types.isdisjoint(mismatch.types):
                 return True
             if has_result or sample.count > SCANNED_MAX:

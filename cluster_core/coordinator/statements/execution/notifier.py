@@ -87,7 +87,7 @@ class Notifier:
         if review.compared and may_search:
             mismatches, has_result = review.mismatches(statement.parameters), _has_result(result)
             for mismatch, start in mismatches.items():
-                is_due = self._suspicion.is_due(mismatch, has_result=has_result)
+                is_due = await self._suspicion.is_due(mismatch, has_result=has_result)
                 if is_due and await self._is_stored(mismatch):
                     found += (mismatch.notification(statement.text, start),)
         if (
@@ -114,7 +114,7 @@ class Notifier:
     async def _is_stored(self, mismatch: Mismatch) -> bool:
         """Return True if an element is proven to have such a value."""
         is_of_nodes, labels, key = mismatch.where
-        if "\0" in "".join(labels) or not self._affordable([mismatch]):
+        if not self._affordable([mismatch]):
             return False
         where = Comparison(key, "ge", "" if mismatch.is_text else -inf)
         search, is_found = Search("nodes" if is_of_nodes else "edges", labels, where), False
@@ -210,5 +210,10 @@ def _scanning_at_most(context: StatementContext, entries: int) -> StatementConte
 
 
 def _has_result(result: CypherResult) -> bool:
-    """Return False for no rows, and for the one row of zeros, nulls or empty lists of a total."""
+    """Return False for no rows, and for the one row of zeros, nulls or empty lists of a total.
+
+    A change counts as a result, unless a ``MERGE`` may have created a node that it has missed.
+    """
+    if result.effects != _NO_EFFECTS and not result.effects.nodes_created:
+        return True
     return len(result.rows) > 1 or any(map(any, result.rows))
