@@ -84,6 +84,13 @@ async def test_the_home_database_is_that_of_the_impersonated_user(server):
     assert (await server.cluster.database("shop").execute_cypher(COUNT)).rows == [[1]]
 
 
+async def test_the_older_http_api_refuses_to_impersonate(server):
+    body = {"statements": [{"statement": "CREATE ()"}], "impersonatedUser": "bob"}
+    response = await server.post("ada", "/db/neo4j/tx/commit", **body)
+    assert "Query API" in response.json()["errors"][0]["message"]
+    assert (await server.cluster.execute_cypher(COUNT)).rows == [[0]]
+
+
 async def test_every_refusal_is_the_same(server):
     await server.administer(
         new_user("eve"), "GRANT ROLE admin TO ada", "ALTER USER bob SET STATUS SUSPENDED"

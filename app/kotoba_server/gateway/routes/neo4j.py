@@ -172,6 +172,8 @@ async def _statements(
             if not number:
                 mode = request.headers.get("access-mode")
                 await exchange.open(mode, _bookmarks_in(request), _timeout_ms_in(request))
+            if given and given.impersonated_user is not None:
+                raise invalid("impersonatedUser", "needs the Query API")
             if given and isinstance(given.tx_metadata, dict):
                 exchange.require_same_moment(given.tx_metadata)
             commits = step == "commit" or (step == "run" and len(statements) != 1)

@@ -88,6 +88,8 @@ class Neo4jStatements(_Model):
     statements: Annotated[list[Neo4jStatement], Field(max_length=ITEMS_MAX, fail_fast=True)]
     tx_metadata: SkipJsonSchema[Any] = None
     """Read only to refuse a past time, which this API cannot serve."""
+    impersonated_user: SkipJsonSchema[Any] = None
+    """Read only to refuse it, since the statements would run as the caller."""
 
 
 class Neo4jError(_Model):
