@@ -43,6 +43,15 @@ async def test_a_request_for_a_graph_needs_its_name(server):
         assert (await server.client.get(f"/v1/{path}", auth=("ada", PASSWORD))).is_success
 
 
+async def test_a_bulk_load_needs_the_name_before_it_closes_a_database(server):
+    async def begin(prefix):
+        return await server.client.put(f"{prefix}/loads/{'0' * 32}", auth=("ada", PASSWORD))
+
+    await server.administer("GRANT ROLE admin TO ada")
+    assert asks_for_a_name(await begin("/v1"))
+    assert (await begin("/v1/databases/shop")).status_code == 202
+
+
 async def test_the_beginning_of_a_transaction_names_its_database(server):
     async def run(prefix, user="ada", **options):
         begun = await server.post(user, f"{prefix}/cypher/transactions", **options)

@@ -8,6 +8,8 @@ from fastapi import Body, Depends, Path, Request, Response
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.reports.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
+from kotoba_server.gateway.access import caller_of
+from kotoba_server.gateway.access.roles import require_default_home
 from kotoba_server.gateway.parsing.requests import (
     headers_of,
     media_type_of,
@@ -135,8 +137,10 @@ async def insist_on_restore(
     responses=problems("already_exists", "invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
+async def begin_load(initial: _Initial, request: Request, database: ServedDatabase) -> Response:
     """Used by `kotoba import --bulk`. Monitor or abort the load like any restore."""
+    if not (caller := caller_of(request.scope)).names_database:
+        require_default_home(caller.principal)
     return _respond(await database.begin_load(initial))
 
 
