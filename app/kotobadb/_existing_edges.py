@@ -14,6 +14,7 @@ from cluster_core.cypher.semantics.python_values import from_python, from_record
 from cluster_core.errors import KotobaError
 from kotoba_client import Client
 from kotoba_client.row_batches import End, batches_of
+from kotoba_client.row_operations import quoted_name
 from kotobadb._tables import EdgeTable
 
 __all__ = ["ExistingEdges"]
@@ -22,8 +23,10 @@ _BETWEEN: Final = """
     UNWIND range(0, size($sources) - 1) AS i
     MATCH (a) WHERE elementId(a) = $sources[i]
     MATCH (b) WHERE elementId(b) = $targets[i]
-    MATCH (a)-[r]->(b) WHERE type(r) = $label
+    WITH DISTINCT i, a, b
+    MATCH (a)-[{relationship}]->(b) WHERE type(r) = $label
     RETURN i, properties(r) AS properties"""
+"""``DISTINCT`` binds both ends first. The planner would expand ``a`` for each row, and filter."""
 
 _Pair = tuple[str, str]
 """The CIDs of a source and a target."""
@@ -59,9 +62,16 @@ class ExistingEdges:
         read.update(unread)
         sources, targets = zip(*unread, strict=True)
         parameters = {"label": label, "sources": sources, "targets": targets}
-        for row in self._db.cypher(_BETWEEN, parameters):
+        for row in self._db.cypher(_between(label), parameters):
             stored = self._unmatched.setdefault((label, unread[row["i"]]), Counter())
             stored[_content(row["properties"])] += 1
+
+
+def _between(label: str) -> str:
+    """Only a type in the pattern lets the server seek a pair, instead of reading a whole hub."""
+    with suppress(ValueError):
+        return _BETWEEN.format(relationship=f"r:{quoted_name(label)}")
+    return _BETWEEN.format(relationship="r")
 
 
 def _content(properties: Mapping[str, Any]) -> Hashable:

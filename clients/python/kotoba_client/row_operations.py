@@ -11,7 +11,7 @@ from kotoba_client.operations import CreateEdge, CreateNode, MergeEdge, MergeNod
 from kotoba_client.row_batches import Batch
 from kotoba_client.values import spell_non_finite
 
-__all__ = ["EdgeRows", "NodeRows"]
+__all__ = ["EdgeRows", "NodeRows", "quoted_name"]
 
 
 class NodeRows(NamedTuple):
@@ -22,7 +22,7 @@ class NodeRows(NamedTuple):
 
     def statement(self, batch: Batch) -> dict[str, Any]:
         """Return the body of the request. Raises ValueError for a name that has no quoted form."""
-        columns, labels = _Columns(batch), [f":{_quoted(label)}" for label in self.labels]
+        columns, labels = _Columns(batch), [f":{quoted_name(label)}" for label in self.labels]
         if not self.is_upsert:
             return columns.body(f"CREATE ({''.join(labels)} {columns.map(batch.properties)})")
         others = [f"n{label}" for label in labels[1:]]
@@ -43,7 +43,7 @@ class EdgeRows(NamedTuple):
     is_upsert: bool
 
     def statement(self, batch: Batch) -> dict[str, Any]:
-        columns, label = _Columns(batch), _quoted(self.label)
+        columns, label = _Columns(batch), quoted_name(self.label)
         source, target = map(columns.value, batch.ends)
         ends = f"MATCH (a) WHERE elementId(a) = {source} MATCH (b) WHERE elementId(b) = {target}"
         if not self.is_upsert:
@@ -85,7 +85,9 @@ class _Columns:
         return f"SET {', '.join(items)}" if items else ""
 
     def _pairs(self, columns: Mapping[str, list[Any]], form: str) -> Iterator[str]:
-        return (form.format(_quoted(name), self.value(values)) for name, values in columns.items())
+        return (
+            form.format(quoted_name(name), self.value(values)) for name, values in columns.items()
+        )
 
     def body(self, clauses: str, check: str = "count(*) = $count") -> dict[str, Any]:
         """The division fails unless each row has written exactly one node or edge."""
@@ -94,7 +96,7 @@ class _Columns:
         return {"statement": statement, "parameters": self._parameters}
 
 
-def _quoted(name: str) -> str:
+def quoted_name(name: str) -> str:
     """A backslash could begin an escape, even between backticks."""
     if not (isinstance(name, str) and name and name.isprintable()) or "\\" in name:
         raise ValueError(f"{name!r} cannot be part of a statement")
@@ -115,7 +117,7 @@ def _named(batch: Batch, index: int) -> dict[str, Any]:
 def _maps(batch: Batch) -> list[dict[str, Any]]:
     maps: list[dict[str, Any]] = [{} for _ in batch.positions]
     for name in (name for name in batch.properties if name in batch.absent):
-        if _quoted(name) == "`/`":
+        if quoted_name(name) == "`/`":
             raise ValueError("a map with the key '/' would be read as a typed value")
         cells = zip(maps, batch.properties[name], batch.absent[name], strict=True)
         for row, value, is_absent in cells:

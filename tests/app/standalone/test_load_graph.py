@@ -86,6 +86,26 @@ def test_a_repeated_load_skips_one_row_for_each_equal_relationship(used):
     assert used.find_edges().count() == 13
 
 
+def test_a_repeated_load_does_not_read_a_hub_for_each_row(used, monkeypatch):
+    count, scanned, cypher = 200, [], kotobadb.Database.cypher
+    star = nx.star_graph(count)
+    used.load_graph(star)
+
+    def counting(*arguments):
+        scanned.append((result := cypher(*arguments)).statistics.scanned)
+        return result
+
+    monkeypatch.setattr(kotobadb.Database, "cypher", counting)
+    assert used.load_graph(star).created == 0
+    assert 0 < sum(scanned) < 20 * count
+
+
+@pytest.mark.parametrize("label", ["a `b` {c}", "a\\u0041"])
+def test_a_repeated_load_finds_a_type_with_special_characters(used, label):
+    edges = {("Person", label, "Person"): CHAIN[KNOWS]}
+    assert [used.load_graph({"Person": PEOPLE}, edges).created for _ in range(2)] == [11, 0]
+
+
 def test_tables_that_name_the_same_ends_keep_their_parallel_relationships(used):
     nodes, row = {("A", "B"): [{"id": 1}]}, [{"source": 1, "target": 1}]
     assert used.load_graph(nodes, {("A", "R", "A"): row}).created == 2
