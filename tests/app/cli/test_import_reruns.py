@@ -626,6 +626,12 @@ def test_edges_and_missing_nodes_follow_the_type_of_stored_keys(new, key):
     assert new.counts() == (2, 2)
 
 
+def test_edges_find_the_numeric_keys_that_their_own_import_writes(new):
+    write(people="badge,name\n1,Ada\n2,Ben\n", knows=":START_ID(Person),:END_ID(Person)\n1,2\n")
+    assert new.load(f"{FILES} --update --node-key Person=badge") == 0
+    assert new.rows("MATCH (a)-->(b) RETURN a.badge, b.badge") == [(1, 2)]
+
+
 def test_a_foreign_key_is_read_as_it_is_written(s):
     write(parts="id,within\n1.50,\n2.50,1.50\n")
     assert s.load("--nodes P=parts.csv --map within=owner --foreign-key 'P.owner-[IN]->P'") == 0

@@ -66,7 +66,8 @@ async def find_keys(
             await _check_key_type(api, source, label, str(keys[label][0].name), rows)
     for label in _spaces_of_ends(sources) & keys.keys():
         if len(keys[label]) == 1 and keys[label][0].kind is None:
-            keys[label] = [await _with_stored_type(api, label, keys[label][0])]
+            coming = [row for _, own, rows in samples if own == label for row in rows]
+            keys[label] = [await _with_stored_type(api, label, keys[label][0], coming)]
     return keys
 
 
@@ -75,11 +76,15 @@ def _spaces_of_ends(sources: Sequence[Input]) -> set[str]:
     return {end[0] for row in rows if isinstance(row, EdgeRow) for end in (row.source, row.target)}
 
 
-async def _with_stored_type(api: Api, label: str, key: Column) -> Column:
-    """Read the ends of edges, which are text, as numbers if the graph has such keys."""
+async def _with_stored_type(api: Api, label: str, key: Column, coming: Sequence[NodeRow]) -> Column:
+    """Read the ends of edges, which are text, as numbers if the graph has such keys.
+
+    If it has none, the nodes that are about to be written decide.
+    """
     name = str(key.name)
     stored = await GraphChecks(api).values_of("nodes", label, {name}) or {}
-    has_numbers = precedent_in(stored.get(name, ())) in NUMERIC
+    values = stored.get(name) or [row.properties.get(name) for row in coming]
+    has_numbers = precedent_in(values) in NUMERIC
     return replace(key, role="id", kind=NUMBER_OR_TEXT) if has_numbers else key
 
 
