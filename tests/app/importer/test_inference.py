@@ -138,6 +138,13 @@ def test_prices_and_measurements_are_numbers(tmp_path, name, cells):
     assert [row.properties[name] for row in rows] == list(map(float, cells))
 
 
+def test_commas_between_commas_are_decimal_only_in_a_quantity_or_on_request(tmp_path):
+    files = {"a.csv": 'groups,price\n"4,10","2,5"\n"4,1",3\n'}
+    rows = rows_of(tmp_path, files, ["a.csv"])
+    assert [tuple(row.properties.values()) for row in rows] == [("4,10", 2.5), ("4,1", 3.0)]
+    assert rows_of(tmp_path, files, ["a.csv"], decimal=",")[1].properties["groups"] == 4.1
+
+
 @pytest.mark.parametrize(
     "content",
     ['a,v\nx,"1,234"\n', 'a,v\n2.5,"1,2"\n', "a,id\nx,1\ny,NA\n", "a,v\nx,\uff10\uff17\n"],

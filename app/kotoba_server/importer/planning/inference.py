@@ -17,7 +17,12 @@ from typing import Final
 from kotoba_server.importer.model.columns import Column
 from kotoba_server.importer.model.notations import date_readings, number_readings
 from kotoba_server.importer.model.sources import BadSource, Kind, Source
-from kotoba_server.importer.planning.codes import is_code_column, lost_code, padded_code
+from kotoba_server.importer.planning.codes import (
+    is_code_column,
+    is_quantity,
+    lost_code,
+    padded_code,
+)
 from kotoba_server.importer.planning.precedents import (
     Precedent,
     following,
@@ -161,7 +166,8 @@ def _resolve(part: _Part, siblings: Sequence[_Part], *, doubts_points: bool) -> 
     family = NUMERIC if kind in NUMERIC else DATED
     in_file = _proven(part.file.surveys, family)
     proven = survey.proven or in_file or _proven((one.survey for one in siblings), family)
-    if survey.infers and survey.only_numbers and "," in survey.proven and "." in in_file:
+    doubts_commas = "." in in_file or _may_have_lists(part)
+    if survey.infers and survey.only_numbers and "," in survey.proven and doubts_commas:
         part.keep_text("its commas may separate the items of a list; " + _converting(part))
         return
     if survey.unclear is not None:
@@ -191,6 +197,13 @@ def _resolve(part: _Part, siblings: Sequence[_Part], *, doubts_points: bool) -> 
 
 def _proven(surveys: Iterable[Survey], kinds: frozenset[str]) -> set[str]:
     return {mark for survey in surveys if survey.kind in kinds for mark in survey.proven}
+
+
+def _may_have_lists(part: _Part) -> bool:
+    """Files with decimal commas seldom have commas as their delimiter too."""
+    column = part.survey.column
+    is_open = column.notation.decimal is None and not is_quantity(column)
+    return is_open and part.file.sample.delimiter == ","
 
 
 def _may_have_thousands(part: _Part) -> bool:
