@@ -658,3 +658,38 @@ def test_an_emptied_graph_gets_numbers_despite_an_earlier_import_of_text(s):
     s.db.cypher("MATCH (n) DELETE n")
     assert s.load(PLAIN) == 0
     assert s.rows("MATCH (n) RETURN max(n.age), count(*)") == [(101, 3)]
+
+
+def test_an_update_gives_untyped_ids_the_type_of_the_graph(new):
+    write(first="id,name\n1,Ada\n", more="id:ID,name\n8,Ben\n9,Cy\n")
+    write(knows=":START_ID(H),:END_ID(H)\n1,8\n")
+    assert new.load("--nodes H=first.csv") == 0
+    assert new.load("--update --node-key H=id --nodes H=more.csv") == 0
+    assert "because the graph has that type" in new.said
+    assert new.load("--update --edges KNOWS=knows.csv") == 0
+    assert new.rows("MATCH (n:H) RETURN n.id") == [(1,), (8,), (9,)]
+    assert new.edges() == [(1, "KNOWS", 8)]
+
+
+@pytest.mark.parametrize(
+    ("field", "option", "expected"),
+    [
+        ("id:ID", "", 8),
+        ("id:ID{id-type:string}", "", "8"),
+        ("id:ID", "--id-type string", "8"),
+        ("id:ID", "--no-infer-types", "8"),
+    ],
+)
+def test_an_id_follows_the_graph_unless_its_type_is_stated(s, field, option, expected):
+    s.db.cypher("CREATE (:Person {id: 1})")
+    write(more=f"{field},age,:LABEL\n8,30,Person\n")
+    assert s.load(f"--nodes more.csv {option}") == 0
+    assert s.rows("MATCH (n {age: '30'}) RETURN n.id") == [(expected,)]
+
+
+def test_a_resumed_import_keeps_the_type_that_its_ids_took_from_the_graph(s, monkeypatch):
+    s.db.cypher("CREATE (:Person {id: 0})")
+    options = f"{FILES} --chunk 1 --connections 1"
+    assert interrupted(s, options, monkeypatch, after=1) == 1
+    assert (s.load(options), s.counts()) == (0, (4, 2))
+    assert s.edges() == [(1, "KNOWS", 2), (2, "KNOWS", 3)]

@@ -5,7 +5,8 @@ A file was begun                    It keeps the types that the ledger has, sinc
                                     sent again must be the same.
 The import began without inference  All its files stay text.
 The label has the property as text  The column stays text, except under ``--infer-types``.
-The label has it as numbers         Each value that is a number becomes one.
+The label has it as numbers         Each value that is a number becomes one, also in an :ID column
+                                    that states no type.
 ==================================  ==============================================================
 """
 
@@ -32,7 +33,12 @@ from kotoba_server.importer.planning.derived import (
 from kotoba_server.importer.planning.inference import declared_precedents, with_types
 from kotoba_server.importer.planning.missing_nodes import MissingNodes
 from kotoba_server.importer.planning.precedents import Precedent, following, precedent_in
-from kotoba_server.importer.planning.samples import labels_of, sample_of, sampled_columns
+from kotoba_server.importer.planning.samples import (
+    labels_of,
+    named_columns,
+    sample_of,
+    sampled_columns,
+)
 from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 __all__ = ["SettledTypes"]
@@ -103,12 +109,25 @@ class SettledTypes:
         settled = []
         for place, (source, record) in enumerate(files):
             if record is None:
-                settled.append(await self._following_graph(source))
+                settled.append(await self._following_graph(self._with_untyped_ids(source)))
             elif record.types is None:
                 settled.append(self._noted(source, first_read()[place], _RESUMED))
             else:
-                settled.append(self._as_recorded(source, record.types))
+                settled.append(self._as_recorded(self._with_untyped_ids(source), record.types))
         return settled
+
+    def _with_untyped_ids(self, source: Source) -> Source:
+        """Let the IDs of a typed header follow the graph, if they state no type of their own."""
+        is_node_table = source.kind == "nodes" and source.format == "csv"
+        if self._graph is None or not is_node_table or not _infers_ids(source):
+            return source
+        sample = sample_of(source)
+        ids = {
+            field.key: column
+            for field, column in named_columns(source, sample)
+            if sample.is_text and column.role == "id" and column.kind is None
+        }
+        return replace(source, inferred={**ids, **source.inferred})
 
     def _as_recorded(self, source: Source, types: str) -> Source:
         chosen = orjson.loads(types)
@@ -129,7 +148,8 @@ class SettledTypes:
 
     async def _following_graph(self, source: Source) -> Source:
         names = {str(column.name) for column in source.inferred.values()}
-        stored = await self._precedents(source.kind, source.row_labels, names)
+        labels = source.row_labels or (labels_of(source, sample_of(source)) if names else ())
+        stored = await self._precedents(source.kind, labels, names)
         inferred = {
             key: following(source, key, stored.get(str(column.name)))
             for key, column in source.inferred.items()
@@ -195,8 +215,8 @@ def _as_first_read(sources: Sequence[Source]) -> list[Source]:
     return with_types(plain, list(map(sample_of, plain)), as_in_0_9=True)
 
 
-def _infers_ids(edges: Source) -> bool:
-    return edges.options.infer_types is None and edges.options.id_type is None
+def _infers_ids(source: Source) -> bool:
+    return source.options.infer_types is None and source.options.id_type is None
 
 
 def _id_precedent(sources: Sequence[Source], labels: set[str]) -> Precedent | None:
