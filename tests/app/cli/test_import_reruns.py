@@ -693,3 +693,11 @@ def test_a_resumed_import_keeps_the_type_that_its_ids_took_from_the_graph(s, mon
     assert interrupted(s, options, monkeypatch, after=1) == 1
     assert (s.load(options), s.counts()) == (0, (4, 2))
     assert s.edges() == [(1, "KNOWS", 2), (2, "KNOWS", 3)]
+
+
+def test_a_mapping_without_a_type_keeps_escaped_text(s):
+    write(people="id:escaped,note:escaped,age:escaped\n1,'=2,30\n2,'-3,40\n")
+    write(knows=":START_ID,:END_ID\n1,2\n")
+    assert s.load(f"{FILES} --map id=id:ID --map note=remark --map age=age:int") == 0
+    assert s.rows("MATCH (n) RETURN n.id, n.remark, n.age") == [("1", "=2", 30), ("2", "-3", 40)]
+    assert s.edges() == [("1", "KNOWS", "2")]

@@ -77,7 +77,18 @@ def _declared(source: Source, text: str, key: str) -> Column:
         return Column("type")
     if column.role == "id" and column.kind is None:
         column = replace(column, kind=source.options.id_type)
+    if mapped is not None and column.name and column.kind is None and _is_escaped(text):
+        column = replace(column, kind="escaped")
     return replace(column, notation=_notation(source.options))
+
+
+def _is_escaped(text: str) -> bool:
+    """Test whether a field of a header declares protected text. A mapped field may be invalid."""
+    try:
+        column = parse_column(text)
+    except BadColumn:
+        return False
+    return column.kind == "escaped" and not column.is_list
 
 
 def _notation(options: ReadOptions) -> Notation:
