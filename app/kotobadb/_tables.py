@@ -1,5 +1,6 @@
 """The tables of ``load_graph``: from its arguments, or from a NetworkX graph."""
 
+import json
 import sys
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
@@ -9,6 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from kotoba_client.array_values import Frame
 from kotoba_client.routing import is_cid
 from kotoba_client.row_batches import NodeKey, require_columns
+from kotoba_client.values import to_json, value_from_json
 
 __all__ = ["EdgeTable", "Key", "NodeTable", "Tables", "is_networkx", "of_networkx", "tables_of"]
 
@@ -128,6 +130,11 @@ def _edges_of(graph: Any) -> Iterator[tuple[Any, Any, Mapping[str, Any]]]:
     for source, target, name, attributes in graph.edges(keys=True, data=True):
         if isinstance(name, Integral) or is_cid(str(name)):
             yield source, target, attributes
+        elif not _is_property_value(name):
+            raise TypeError(
+                f"the key of the edge {(source, target, name)!r} cannot be a property; convert the "
+                "keys with str() to store them, or use integer keys, which are not stored"
+            )
         elif attributes.get(_EDGE_KEY, name) == name:
             yield source, target, {**attributes, _EDGE_KEY: name}
         else:
@@ -136,3 +143,14 @@ def _edges_of(graph: Any) -> Iterator[tuple[Any, Any, Mapping[str, Any]]]:
                 f"{_EDGE_KEY!r}; rename that attribute to store both, or give the edges integer "
                 "keys, which are not stored"
             )
+
+
+def _is_property_value(value: object) -> bool:
+    if isinstance(value, str):
+        return True
+    try:
+        sent = value_from_json(json.loads(to_json(value)))
+    except TypeError:
+        return False
+    items = sent if isinstance(sent, list) else [sent]
+    return not any(isinstance(item, dict | list) for item in items)

@@ -197,6 +197,17 @@ def test_the_key_of_an_edge_is_stored_unless_it_is_a_number(used):
         used.load_graph(graph)
 
 
+@pytest.mark.parametrize("name", [object(), (1, object()), ((0, 1), (1, 2))])
+def test_a_key_that_cannot_be_a_property_is_refused_before_any_write(used, name):
+    graph = nx.MultiDiGraph([("a", "b", (1, 2), {}), ("a", "b", name, {})])
+    with pytest.raises(TypeError, match=r"str\(\) to store them, or use integer keys"):
+        used.load_graph(graph)
+    assert used.find_nodes().count() == 0
+    graph.remove_edge("a", "b", name)
+    used.load_graph(graph)
+    assert [edge.properties for edge in used.find_edges()] == [{"key": [1, 2]}]
+
+
 def test_a_grid_keeps_the_pairs_that_name_its_nodes(used):
     used.load_graph(grid := nx.grid_2d_graph(2, 3))
     back = used.cypher(WHOLE).to_networkx("id")
