@@ -191,9 +191,16 @@ def _index_columns(frame: Any) -> Iterator[tuple[Any, Any]]:
             free = "index" if index.nlevels == 1 else f"level_{number}"
             while free in frame or free in index.names:
                 free += "_"
-            yield free, level.array
+            yield free, _with_ranges_as_text(level).array
         elif name is not None and name not in frame:
             yield name, level.array
+
+
+def _with_ranges_as_text(level: Any) -> Any:
+    """No property type holds a period or an interval, so use their text, such as ``2020Q1``."""
+    if getattr(level, "categories", level).inferred_type in ("period", "interval"):
+        return level.map(str, na_action="ignore")
+    return level
 
 
 def _collected(data: Any) -> Any:

@@ -207,6 +207,19 @@ def test_an_unnamed_index_is_a_column_unless_it_holds_integers() -> None:
     assert rows(pd.MultiIndex.from_tuples([(0, "Ada")])) == [{"level_1": "Ada", "n": 1}]
 
 
+@pytest.mark.parametrize(
+    ("index", "texts"),
+    [
+        (pd.PeriodIndex(["2020Q1", None], freq="Q"), ["2020Q1", None]),
+        (pd.interval_range(0, 2), ["(0, 1]", "(1, 2]"]),
+        (pd.CategoricalIndex(pd.cut([1, 9], [0, 5])), ["(0, 5]", None]),
+    ],
+)
+def test_an_unnamed_index_of_periods_or_intervals_is_text(index, texts) -> None:
+    rows = as_parameter(pd.DataFrame({"n": [1, 2]}, index=index))
+    assert rows == [{"index": texts[0], "n": 1}, {"index": texts[1], "n": 2}]
+
+
 def test_columns_with_one_name_are_refused() -> None:
     with pytest.raises(ValueError, match="2 columns are named 'a'"):
         Frame(pd.DataFrame([[1, 2]], columns=["a", "a"]))
