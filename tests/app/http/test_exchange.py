@@ -149,9 +149,7 @@ class Answering:
         while more:
             message = await receive()
             body, more = body + message["body"], message["more_body"]
-        self.scopes.append(
-            {k: v for k, v in scope.items() if k not in ("mark_evictable", "body_complete")}
-        )
+        self.scopes.append({k: callable(v) or v for k, v in scope.items() if k != "body_complete"})
         self.bodies.append(body)
         for part in self.answer if scope["path"] != "/first" else PLAIN:
             await send(part)
