@@ -84,8 +84,8 @@ def test_speculation_does_not_create_an_index_twice(run):
 
 
 def test_a_statement_that_waited_for_a_lock_does_not_create_an_index_twice():
-    text = """MATCH (x) WHERE elementId(x) = $x SET x.n = -1 WITH x
-        CALL db.index.vector.createNodeIndex('a', 'A', 'v', 2, 'cosine') RETURN x.n"""
+    text = """MATCH (x) WHERE elementId(x) = $x CALL apoc.lock.nodes([x])
+        CALL db.index.vector.createNodeIndex('a', 'A', 'v', 2, 'cosine') RETURN count(x)"""
 
     async def scenario(world):
         _, ((node, _), (other, x), _) = await prepared(world)
@@ -93,7 +93,8 @@ def test_a_statement_that_waited_for_a_lock_does_not_create_an_index_twice():
         await update(other, x, n=1)
         await session.run("MATCH (x) WHERE elementId(x) = $x RETURN 1", x=x)
         await update(other, x, n=2)
-        assert await session.run(text, x=x) == [[-1]]
+        assert await session.run(text, x=x) == [[1]]
+        assert await session.run("SHOW VECTOR INDEXES YIELD name") == [["a"]]
         await session.rollback()
 
     play(1, scenario)
