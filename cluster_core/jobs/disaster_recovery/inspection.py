@@ -34,7 +34,7 @@ from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["FORMAT", "GroupInspection", "ReplicaInspection", "StoreInspection", "inspect"]
 
-FORMAT: Final = 8
+FORMAT: Final = 9
 """The format version of inspection and plan files. Their digests cover every field, so any new
 field needs a new version, even a trailing field of a nested struct.
 """

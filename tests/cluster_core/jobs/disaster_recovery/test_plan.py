@@ -140,4 +140,4 @@ def test_a_new_field_in_the_recovery_files_needs_a_new_format():
     """Otherwise another release reports an intact plan as damaged, and only when applying it."""
     _, structs = msgspec.json.schema_components([StoreInspection, RecoveryPlan])
     fields = [one.get("properties") or one.get("prefixItems", ()) for one in structs.values()]
-    assert (FORMAT, sum(map(len, fields))) == (8, 112)
+    assert (FORMAT, sum(map(len, fields))) == (9, 114)
