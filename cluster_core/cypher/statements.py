@@ -42,7 +42,7 @@ Access = Literal["read", "write", "schema"]
 """The access mode of a statement. "schema" also stands for users, roles and databases."""
 Execution = Literal["columns", "rows", "both"]
 Streaming = bool | Literal["overflow"]
-"""Whether the result of a read may come in parts. With "overflow", it does only if it exceeds
+"""True lets a read stream its result. With "overflow", a result is streamed only if it exceeds
 ``query_bytes_max``, so that a smaller one is retried and fails as a whole.
 """
 

@@ -25,7 +25,7 @@ class Rotation(NamedTuple):
     files_max: int = 0
     """The number of rotated files to keep; 0 keeps all."""
     keeps_inherited: bool = False
-    """Whether inherited files are kept in addition."""
+    """True if inherited files are kept in addition to that number."""
 
     def begin(self, path: Path) -> None:
         """Apply the limit to the files that the log at ``path`` has at the server's start."""

@@ -350,7 +350,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
 
     @property
     def limits_query_log_files(self) -> bool:
-        """Whether the operator, and not the default, limits the number of rotated files."""
+        """True if the operator has set a limit on the number of rotated files."""
         return "query_log_files_max" in self.model_fields_set and self.query_log_files_max > 0
 
     @property

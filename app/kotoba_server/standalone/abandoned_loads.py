@@ -1,8 +1,8 @@
 """Gives up the bulk load of a ``load_graph`` whose program has ended.
 
 Nothing can resume such a load, and the database stays closed while it lasts. Its name begins with
-:data:`PREFIX`, and its program holds the folder's lock ``load``. So whoever gets that lock, the
-server or the next loader, knows that an unfinished load of that name is abandoned. Those of
+:data:`PREFIX`, and its program holds the folder's lock ``load``. If the server or the next loader
+acquires that lock, an unfinished load of that name is therefore abandoned. The loads of
 ``kotoba import --bulk`` have other names, and wait to be resumed.
 """
 

@@ -104,7 +104,7 @@ class Namespace:
 
 
 class _Plan(NamedTuple):
-    """What a batch changes in the present catalog."""
+    """The changes that a batch makes to the current catalog."""
 
     dropped: list[IndexDefinition]
     created: list[IndexDefinition]

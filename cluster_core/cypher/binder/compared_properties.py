@@ -73,7 +73,7 @@ def _elements_of(pattern: tree.ElementPattern) -> _Elements | None:
 
 
 class _Variables:
-    """What the variables of a statement stand for, by name."""
+    """The patterns and expressions that bind each variable of a statement, by name."""
 
     def __init__(self, parts: list[object]) -> None:
         self._patterns: dict[str, set[_Elements | None]] = {}

@@ -12,8 +12,8 @@ Writes a relationship          The lists of its ends, as a footprint    The dele
 Creates what ``MERGE`` missed  A lock on the list, or else the search   A duplicate
 =============================  =======================================  ==========================
 
-It reserves nothing else that it has read, unless an earlier run has failed for that. Its locks wait
-for such a reservation of another statement, which would otherwise keep losing its matches.
+A statement reserves its other reads only after they have caused a conflict. Its lock requests wait
+for another statement's reservation, because that statement would otherwise keep losing its matches.
 """
 
 from typing import Final
