@@ -75,7 +75,8 @@ def run_trap(scenario, mode, monkeypatch):
         await settle(world)
         await world.nodes[0].ask(in_office)
 
-    play(0, in_world, nodes=3, config=CONFIG)
+    yielding = replace(CONFIG, limits=replace(CONFIG.limits, lock_waits="yield"))
+    play(0, in_world, nodes=3, config=yielding)
     return failures
 
 

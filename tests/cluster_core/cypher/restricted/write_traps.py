@@ -440,7 +440,7 @@ async def _conflicts_after_guesses(office, read, change):
     for guess in (7001, 7000):
         transaction = office.begin()
         await transaction.run(read, {"guess": guess})
-        await transaction.run("SHOW DATABASES")  # so that no replay absorbs a conflict
+        await transaction.run("SHOW TRANSACTIONS")  # so that no replay absorbs a conflict
         await office.clerk(change)
         await transaction.run("CREATE (:Report)")
         outcomes.add(await _has_committed(transaction))
