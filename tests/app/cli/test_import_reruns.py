@@ -16,6 +16,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.importer.formats.csv import delimited
 from kotoba_server.importer.ledger.chunks import Chunks
 from kotoba_server.importer.model.content import Batch
+from kotoba_server.importer.resume import settled_types
 from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -649,6 +650,27 @@ def test_a_resumed_import_keeps_its_types(new, monkeypatch, mode, first, kind):
         assert new.load(f"{options} --no-infer-types") == 2
     assert new.load(options) == 0
     assert [age for _, age in ages(new)] == [None, None, kind(101), kind(5)]
+
+
+@pytest.mark.parametrize("mode", ["", "--bulk"])
+def test_inferred_types_that_the_state_lacks_are_not_guessed_again(new, monkeypatch, mode):
+    """0.9.0 recorded no types."""
+    write(ages=AGES)
+    options = f"{PLAIN} --infer-types --chunk 1 --connections 1 {mode}"
+    with monkeypatch.context() as patch:
+        patch.setattr(settled_types, "_types_of", lambda _: None)
+        assert interrupted(new, options, patch, after=1) == 1
+    assert new.load(options) == 2
+    assert "Finish it with the kotoba command of that release" in new.said
+
+
+def test_a_finished_import_whose_state_lacks_its_types_can_be_repeated(s, monkeypatch):
+    write(ages=AGES)
+    with monkeypatch.context() as patch:
+        patch.setattr(settled_types, "_types_of", lambda _: None)
+        assert s.load(f"{PLAIN} --infer-types") == 0
+    assert s.load(f"{PLAIN} --infer-types") == 0
+    assert list(map(tuple, ages(s))) == [(1, 34), (2, 9), (3, 101)]
 
 
 def test_an_emptied_graph_gets_numbers_despite_an_earlier_import_of_text(s):

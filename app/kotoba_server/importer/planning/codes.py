@@ -94,8 +94,6 @@ def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str
     They may if another value differs only by them, or if the column is named like a code.
     """
     is_code = is_code_column(column)
-    if is_code and fractions.is_uneven:
-        return next(filter(_PADDED.search, cells), None)
     if is_code or (fractions.is_uneven and not is_quantity(column)):
         return _second_spelling(cell.strip() for cell in cells if is_code or "." in cell)
     return None

@@ -91,29 +91,24 @@ class _Part:
         self.file.hints.append(f"{self.column.name} stayed text, because {why}")
 
 
-def with_types(
-    sources: Sequence[Source], samples: Sequence[Sample], *, as_in_0_9: bool = False
-) -> list[Source]:
-    """Add inferred types and notations. Raises BadSource if a requested one is unclear.
-
-    ``as_in_0_9`` repeats the choices of that release under ``--infer-types``, to resume its import.
-    """
+def with_types(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Source]:
+    """Add inferred types and notations. Raises BadSource if a requested one is unclear."""
     files = [_File(*one, surveys_of(*one)) for one in zip(sources, samples, strict=True)]
     if any(survey.infers for file in files for survey in file.surveys):
         for file in files:
             file.source = replace(file.source, row_labels=labels_of(file.source, file.sample))
-    for table in _tables_by_header(files) if as_in_0_9 else _tables_by_label(files):
+    for table in _tables_by_label(files):
         properties = defaultdict[str, list[_Part]](list)
         for part in (_Part(file, survey) for file in table for survey in file.surveys):
             properties[str(part.survey.column.name)].append(part)
         precedents = declared_precedents((file.source, file.sample) for file in table)
         for name, parts in properties.items():
             for part in parts:
-                _resolve(part, () if as_in_0_9 else parts, doubts_points=not as_in_0_9)
+                _resolve(part, parts)
             inferred = [part for part in parts if part.survey.infers]
             _share_type(inferred)
-            _check_codes(inferred, finds_versions=not as_in_0_9)
-            for part in () if as_in_0_9 else inferred:
+            _check_codes(inferred)
+            for part in inferred:
                 _follow(part, precedents.get(name))
     return list(map(_finished, files))
 
@@ -130,14 +125,6 @@ def _tables_by_label(files: Sequence[_File]) -> list[list[_File]]:
     return [members for _, members in tables]
 
 
-def _tables_by_header(files: Sequence[_File]) -> list[list[_File]]:
-    tables = defaultdict[object, list[_File]](list)
-    for file in files:
-        source, header = file.source, tuple(one.text for one in file.sample.fields)
-        tables[(source.kind, source.labels, header) if source.labels else file].append(file)
-    return list(tables.values())
-
-
 def declared_precedents(files: Iterable[tuple[Source, Sample]]) -> dict[str, Precedent]:
     """Return the types of the properties that these files give without inference."""
     found: dict[str, Precedent] = {}
@@ -152,7 +139,7 @@ def declared_precedents(files: Iterable[tuple[Source, Sample]]) -> dict[str, Pre
     return found
 
 
-def _resolve(part: _Part, siblings: Sequence[_Part], *, doubts_points: bool) -> None:
+def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
     """Choose a column's type and notation. What its own values leave open, the other columns of its
     file decide, and then the same column of other files.
     """
@@ -175,7 +162,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part], *, doubts_points: bool) -> 
         if kind in NUMERIC and not survey.proven:
             if "." in text and (survey.infers or kind == "float"):
                 # That is the standard notation, unless something objects.
-                is_doubted = doubts_points and not proven and _may_have_thousands(part)
+                is_doubted = not proven and _may_have_thousands(part)
                 proven = set() if is_doubted else proven | {"."}
             elif not proven and not survey.infers and kind == "int" and "." not in text:
                 proven = {"."}  # only thousands give an integer
@@ -231,7 +218,7 @@ def _share_type(parts: Sequence[_Part]) -> None:
             part.choose(replace(part.column, kind=kind))
 
 
-def _check_codes(parts: Sequence[_Part], *, finds_versions: bool) -> None:
+def _check_codes(parts: Sequence[_Part]) -> None:
     """Take back the inferred type float from a column of codes, and warn if in doubt."""
     if not parts or (column := parts[0].column).kind != "float":
         return
@@ -240,7 +227,7 @@ def _check_codes(parts: Sequence[_Part], *, finds_versions: bool) -> None:
         return chain.from_iterable(cells_of(part.file.source, part.key) for part in parts)
 
     fractions = reduce(or_, (part.survey.fractions for part in parts))
-    version = padded_code(column, fractions, cells()) if finds_versions else None
+    version = padded_code(column, fractions, cells())
     if (code := version or lost_code(column, fractions, cells())) is None:
         return
     for part in parts:

@@ -4,6 +4,8 @@
 A file was begun                    It keeps the types that the ledger has, since a chunk that is
                                     sent again must be the same.
 The import began without inference  All its files stay text.
+It began under ``--infer-types``,   It is refused, since those types are unknown.
+and the ledger has no types
 The label has the property as text  The column stays text, except under ``--infer-types``.
 The label has it as numbers         Each value that is a number becomes one, also in an :ID column
                                     that states no type.
@@ -30,7 +32,7 @@ from kotoba_server.importer.planning.derived import (
     in_loading_order,
     title_of,
 )
-from kotoba_server.importer.planning.inference import declared_precedents, with_types
+from kotoba_server.importer.planning.inference import declared_precedents
 from kotoba_server.importer.planning.missing_nodes import MissingNodes
 from kotoba_server.importer.planning.precedents import Precedent, following, precedent_in
 from kotoba_server.importer.planning.samples import (
@@ -44,6 +46,10 @@ from kotoba_server.importer.resume.graph_checks import GraphChecks
 __all__ = ["SettledTypes"]
 
 _RESUMED: Final = "the import began with that type"
+_UNKNOWN_TYPES: Final = (
+    "an earlier release began this import with --infer-types, and may have chosen other types. "
+    "Finish it with the kotoba command of that release, or delete the state file and add --update"
+)
 _LABELS_MAX: Final = 100
 """The labels of one file that are looked up in the graph."""
 
@@ -101,17 +107,19 @@ class SettledTypes:
         records = [self._ledger.files.begun(one.identity) for one in planned]
         untyped = [record for record in records if record is not None and record.types is None]
         if any(self._ledger.is_unfinished_bulk_load or not record.done for record in untyped):
+            if any(file_of(one.input).options.infer_types for one in planned):
+                raise CommandFailed(_UNKNOWN_TYPES, exit_code=2)
             return [record or Begun(done=False, types=None) for record in records]
         return records
 
     async def _settled_files(self, files: Sequence[tuple[Source, Begun | None]]) -> list[Source]:
-        first_read = cache(lambda: _as_first_read([source for source, _ in files]))
         settled = []
-        for place, (source, record) in enumerate(files):
-            if record is None:
+        for source, record in files:
+            if record is None or (record.types is None and source.options.infer_types):
                 settled.append(await self._following_graph(self._with_untyped_ids(source)))
             elif record.types is None:
-                settled.append(self._noted(source, first_read()[place], _RESUMED))
+                as_text = replace(source, inferred={}, hints=())
+                settled.append(self._noted(source, as_text, _RESUMED))
             else:
                 settled.append(self._as_recorded(self._with_untyped_ids(source), record.types))
         return settled
@@ -205,14 +213,6 @@ class SettledTypes:
                 peers = [other for other in every if not labels[one].isdisjoint(labels[other])]
                 may_be = all(_may_have_numeric_ends(file_of(other)) for other in peers)
                 one.has_numbers = may_be and all(map(are_integers, peers))
-
-
-def _as_first_read(sources: Sequence[Source]) -> list[Source]:
-    """Plan the files of an import whose ledger has no types."""
-    plain = [replace(source, inferred={}, hints=()) for source in sources]
-    if not any(source.options.infer_types for source in sources):
-        return plain
-    return with_types(plain, list(map(sample_of, plain)), as_in_0_9=True)
 
 
 def _infers_ids(source: Source) -> bool:
