@@ -16,6 +16,8 @@ _PADDED: Final = re.compile(r"\.\d+0\b")
 _WHOLE: Final = re.compile(r"^-?\d+$", re.MULTILINE)
 _MEASURED: Final = re.compile(r"\.(0\d|\d{4})|-\d")
 """The parts of a version or a section are counters: short, positive, and without leading zeros."""
+_HIGH: Final = re.compile(r"\.([4-9]\d|\d{3})")
+"""Cents are spread up to 99, but few versions count to 40."""
 _VERSION: Final = re.compile(r"\.([1-46-9]0|100)\b")
 """``.50`` is left out, because people write half of a unit so."""
 _DECIMAL: Final = re.compile(r"\d+(\.\d+)?")
@@ -41,6 +43,7 @@ class Fractions:
     has_integers: bool = False
     is_measured: bool = False
     """True if some value can be no version or section."""
+    has_high_parts: bool = False
 
     def add(self, text: str) -> None:
         """Survey values, one on each line."""
@@ -49,6 +52,7 @@ class Fractions:
                 self.widths.update(map(len, _FRACTION.findall(text)))
             self.has_padding = self.has_padding or bool(_PADDED.search(text))
             self.is_measured = self.is_measured or bool(_MEASURED.search(text))
+            self.has_high_parts = self.has_high_parts or bool(_HIGH.search(text))
         self.has_integers = self.has_integers or bool(_WHOLE.search(text))
 
     def __or__(self, other: Fractions) -> Fractions:
@@ -57,12 +61,19 @@ class Fractions:
             self.has_padding or other.has_padding,
             self.has_integers or other.has_integers,
             self.is_measured or other.is_measured,
+            self.has_high_parts or other.has_high_parts,
         )
 
     @property
     def is_uneven(self) -> bool:
         """True if the zeros at the end of some value are not there to fill a fixed width."""
         return self.has_padding and len(self.widths) > 1
+
+    @property
+    def may_be_versions(self) -> bool:
+        """True for ``3.10`` beside ``3.9`` or ``3.11``, but not beside ``3.95`` or ``3.05``."""
+        is_counted = self.is_uneven or (self.has_padding and not self.has_high_parts)
+        return is_counted and not self.is_measured
 
 
 def is_code_column(column: Column) -> bool:
@@ -83,7 +94,7 @@ def padded_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> s
     """Return a value such as ``3.10``, if the column is named like a code or has only versions."""
     if fractions.has_padding and is_code_column(column):
         return next(filter(_PADDED.search, cells), None)
-    if fractions.is_uneven and not fractions.is_measured and not is_quantity(column):
+    if fractions.may_be_versions and not is_quantity(column):
         return next(filter(_VERSION.search, cells), None)
     return None
 
