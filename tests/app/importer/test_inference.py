@@ -29,7 +29,7 @@ def dates(kind, *texts):
         (["1.0", "2.0"], [1.0, 2.0]),
         (["1.234", "2"], [1.234, 2.0]),
         (["1,234", "2,5"], [1.234, 2.5]),
-        (["1,234", "1,234,567"], [1234, 1234567]),
+        (["1,234", "1,234,067"], [1234, 1234067]),
         (["TRUE", "false"], [True, False]),
         (["1/2/2024", "13/2/2024"], dates("date", "2024-02-01", "2024-02-13")),
         (["2024-03-01 12:30:00.000"], dates("localdatetime", "2024-03-01T12:30")),
@@ -140,6 +140,39 @@ def test_a_doubtful_zero_stays_text_and_is_named(tmp_path, content, named, infer
 def test_prices_and_measurements_are_numbers(tmp_path, name, cells):
     rows = rows_of(tmp_path, {"a.csv": "\n".join([name, *cells])}, ["a.csv"], skip_lines=0)
     assert [row.properties[name] for row in rows] == list(map(float, cells))
+
+
+@pytest.mark.parametrize("infers", [None, True])
+@pytest.mark.parametrize(
+    "cells", [["101,102,103"], ["101,102,103", "104", "105,106"], ["7,102,103"], ["1.100.200"]]
+)
+def test_a_list_of_ids_stays_text_and_is_named(tmp_path, cells, infers):
+    content = "a,v\n" + "".join(f'x,"{cell}"\n' for cell in cells)
+    ((source, rows),) = planned(tmp_path, {"a.csv": content}, ["a.csv"], infer_types=infers)
+    assert [row.properties["v"] for row in rows] == cells
+    assert f"{cells[0]!r} may be a list; --map 'v=v:int' converts it" in source.hints[-1]
+
+
+@pytest.mark.parametrize(
+    ("name", "other", "options"),
+    [
+        ("v", "1,002,000", {}),
+        ("v", "2.5", {}),
+        ("salary", "7", {}),
+        ("v", "7", {"decimal": "."}),
+        ("v", "7", {"columns": ["v=v:int"]}),
+    ],
+)
+def test_a_name_an_option_or_another_value_shows_thousands(tmp_path, name, other, options):
+    files = {"a.csv": f'a,{name}\nx,"101,102,103"\ny,"{other}"\n'}
+    assert rows_of(tmp_path, files, ["a.csv"], **options)[0].properties[name] == 101_102_103
+
+
+@pytest.mark.parametrize("last", [7, "none yet"])
+def test_a_list_of_ids_stays_text_in_a_property_of_numbers(tmp_path, last):
+    files = {"a.csv": f'a,v\nx,"101,102,103"\ny,{last}\n', "b.csv": "v:int\n1\n"}
+    rows = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert [row.properties["v"] for row in rows] == ["101,102,103", last, 1]
 
 
 def test_commas_between_commas_are_decimal_only_in_a_quantity_or_on_request(tmp_path):

@@ -37,6 +37,7 @@ from kotoba_server.importer.model.notations import (
     exact_number,
     formatted_date,
     iso_time,
+    may_be_list,
     number_readings,
 )
 
@@ -261,8 +262,10 @@ def number_or_text(text: str, notation: Notation = _UNKNOWN_NOTATION) -> int | f
     readings = number_readings(text.strip())
     fitting = {readings[mark] for mark in readings if notation.decimal in (None, mark)}
     number = exact_number(text.strip(), *fitting) if len(fitting) == 1 else None
-    loses_zero = notation.keeps_zeros and type(number) is float and text.rstrip().endswith("0")
-    return text if number is None or loses_zero else number
+    loses_zero = type(number) is float and text.rstrip().endswith("0")
+    joins_items = type(number) is int and notation.decimal is None and may_be_list(text.strip())
+    is_doubtful = notation.keeps_zeros and (loses_zero or joins_items)
+    return text if number is None or is_doubtful else number
 
 
 def _bool(text: str) -> bool:

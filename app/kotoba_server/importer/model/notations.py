@@ -21,6 +21,7 @@ __all__ = [
     "formatted_date",
     "is_exact",
     "iso_time",
+    "may_be_list",
     "number_readings",
 ]
 
@@ -52,7 +53,7 @@ class Notation(NamedTuple):
     has_brackets: bool = False
     """If true, lists of strings are in brackets. Otherwise a bracket is part of a string."""
     keeps_zeros: bool = False
-    """If true, a fraction that ends in 0 is text, in a column of numbers and text."""
+    """If true, ``3.10`` and ``101,102,103`` are text, in a column of numbers and text."""
 
 
 _TO_ASCII: Final = {0x2212: "-", 0xA0: " ", 0x202F: " ", 0x2019: "'"} | {
@@ -68,6 +69,7 @@ _NUMBERS: Final = {
 }
 _CODE: Final = re.compile(r"\+.*|-?0\d.*|\d+[eE]\d+|.*[ .,]|.* .*|(\d+\.){3}\d+")
 """Texts that could be read as numbers, but are postal codes, phone numbers and the like."""
+_LIST: Final = re.compile(r"-?\d+([,.])[1-9]\d\d(\1[1-9]\d\d)*", re.ASCII)
 _FLOAT_DIGITS: Final = 17
 _NUMBER_CHARACTERS_MAX: Final = 400
 _MONTH_NAMES: Final = (
@@ -114,6 +116,11 @@ def exact_number(text: str, reading: str) -> int | float | None:
     if reading.lstrip("-").isdecimal():
         return int(reading) if INT_MIN <= int(reading) <= INT_MAX else None
     return float(reading) if is_exact(reading) else None
+
+
+def may_be_list(text: str) -> bool:
+    """Test whether the thousands of an integer may be items, unlike those of ``1,002,000``."""
+    return _LIST.fullmatch(text) is not None
 
 
 def is_exact(text: str) -> bool:

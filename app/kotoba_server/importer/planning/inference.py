@@ -146,7 +146,8 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
     survey, source = part.survey, part.file.source
     column, kind = survey.column, survey.kind
     if kind is None:
-        decimal = next(iter(survey.proven)) if survey.proven in ({"."}, {","}) else None
+        is_clear = survey.proven in ({"."}, {","}) and not _may_join_items(part, siblings)
+        decimal = next(iter(survey.proven)) if is_clear else None
         notation = column.notation._replace(decimal=column.notation.decimal or decimal)
         part.choose(replace(column, notation=notation))
         return
@@ -155,7 +156,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
     proven = survey.proven or in_file or _proven((one.survey for one in siblings), family)
     doubts_commas = "." in in_file or _may_have_lists(part)
     if survey.infers and survey.only_numbers and "," in survey.proven and doubts_commas:
-        part.keep_text("its commas may separate the items of a list; " + _converting(part))
+        part.keep_text(f"{survey.separated!r} may be a list; {_converting(part, kind)}")
         return
     if survey.unclear is not None:
         line, text = survey.unclear
@@ -173,6 +174,9 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
             raise BadSource(f"{source.path}: line {line}, column {column.name}: {_why(kind, text)}")
         if survey.infers and kind == "int" and any(mark in text for mark in proven):
             kind = None if survey.has_long_ints else "float"
+    if kind == "int" and _may_join_items(part, siblings):
+        part.keep_text(f"{survey.separated!r} may be a list; {_converting(part, kind)}")
+        return
     chosen = next(iter(proven)) if len(proven) == 1 else None
     notation = column.notation
     if kind in DATED and (survey.proven or survey.unclear):
@@ -193,6 +197,14 @@ def _may_have_lists(part: _Part) -> bool:
     return is_open and part.file.sample.delimiter == ","
 
 
+def _may_join_items(part: _Part, siblings: Sequence[_Part]) -> bool:
+    """``101,102,103`` is one integer only if an option, its name or another value says so."""
+    survey = part.survey
+    is_open = survey.column.notation.decimal is None and not is_quantity(survey.column)
+    has_numbers = any(one.survey.has_thousands or one.survey.has_fractions for one in siblings)
+    return survey.separated is not None and is_open and not has_numbers
+
+
 def _may_have_thousands(part: _Part) -> bool:
     """Semicolons suggest decimal commas. So does ``12.400`` beside ``950``, not ``950.000``."""
     fractions = part.survey.fractions
@@ -200,8 +212,8 @@ def _may_have_thousands(part: _Part) -> bool:
     return part.survey.infers and (part.file.sample.delimiter == ";" or is_ragged)
 
 
-def _converting(part: _Part) -> str:
-    return f"--map '{part.survey.sampled.text}={part.column.name}:float' converts it"
+def _converting(part: _Part, kind: str = "float") -> str:
+    return f"--map '{part.survey.sampled.text}={part.column.name}:{kind}' converts it"
 
 
 def _share_type(parts: Sequence[_Part]) -> None:

@@ -19,6 +19,7 @@ from kotoba_server.importer.model.notations import (
     exact_number,
     formatted_date,
     is_exact,
+    may_be_list,
     number_readings,
 )
 from kotoba_server.importer.model.sources import Source
@@ -53,6 +54,10 @@ class Survey:
     """A value with two readings, and its line."""
     obstacle: tuple[int, str] | None = None
     """The first value that is text, and its line."""
+    separated: str | None = None
+    """The first number with a comma or several points, which may also be a list."""
+    has_thousands: bool = False
+    """True if some number has separators of thousands, and can be no list."""
     has_gaps: bool = False
     has_fractions: bool = False
     has_long_ints: bool = False
@@ -143,6 +148,9 @@ class Survey:
             return _date_kind(standard)
         if (number := exact_number(text, standard)) is None:
             return "text"
+        if "," in text or text.count(".") > 1:
+            self.separated = self.separated or text
+            self.has_thousands |= isinstance(number, int) and not may_be_list(text)
         if len(set(readings.values())) > 1:
             return "int"  # It becomes a float if the separator proves to be a decimal one.
         if isinstance(number, int):
