@@ -14,6 +14,7 @@ from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.importer.formats.csv import delimited
+from kotoba_server.importer.ledger import Ledger
 from kotoba_server.importer.ledger.chunks import Chunks
 from kotoba_server.importer.model.content import Batch
 from kotoba_server.importer.resume import settled_types
@@ -581,6 +582,17 @@ def test_a_listed_row_of_units_does_not_move_the_key_of_its_chunk(s, monkeypatch
         assert interrupted(s, "--nodes Good=goods.csv", patch, after=0) == 1
     assert (s.load("--nodes Good=goods.csv"), s.counts()) == (3, (2, 0))
     assert "line 2: looks like a row of units" in s.said
+
+
+def test_a_chunk_that_may_have_gained_a_row_is_not_sent_again(s, monkeypatch):
+    write(tags="tag,kind\n#metoo,\nada,name\n")
+    options = "--nodes Tag=tags.csv --no-infer-types"
+    assert interrupted(s, options, monkeypatch, after=0) == 1
+    with monkeypatch.context() as patch:
+        patch.setattr(Ledger, "stores_marked_rows", False)
+        assert s.load(options) == 2
+    assert "may have skipped the row '#metoo'" in s.said
+    assert (s.load(options), s.counts()) == (0, (2, 0))
 
 
 # Types

@@ -66,7 +66,7 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
         (CLEAN + "Total:,,\n", 4, {"skip_footer": 0}),
         (CLEAN + "\nTotal,,\n", 5, {"skip_footer": 0}),
         (CLEAN + "source: web,,\n", 4, {"skip_footer": 0}),
-        (CLEAN.replace("p2", "#metoo,,\np2"), 3, {"comment": "none"}),
+        (CLEAN.replace("p2", "# remark,,\np2"), 3, {"comment": "none"}),
         ("# by hand\n" + CLEAN.replace("p2", "# of beds,b,3\np2"), 4, {"comment": "none"}),
     ],
 )
@@ -233,6 +233,16 @@ def test_lists_and_short_rows_do_not_hide_the_delimiter(
         ]
 
 
+@pytest.mark.parametrize("above", ["", "#remark\n" + "ada,name\n" * 300], ids=["alone", "comments"])
+@pytest.mark.parametrize(
+    ("row", "kind"), [("#metoo,hashtag", "hashtag"), ("#metoo,", None), ('#metoo,"a\nb"', "a\nb")]
+)
+def test_a_well_formed_row_may_begin_like_a_comment(tmp_path, above, row, kind):
+    *_, last = rows = read(tmp_path, f"tag,kind\nben,name\n{above}{row}\n")
+    assert set(map(type, rows)) == {dict}
+    assert (last["tag"], last.get("kind")) == ("#metoo", kind)
+
+
 def test_a_short_row_may_begin_like_a_comment(tmp_path):
     content = "hex,name,remark\n#f00,red\n# warm, cold\nnone,clear\n#00f,blue,dark\n"
     assert [row["name"] for row in read(tmp_path, content, pad_short_rows=True)] == [
@@ -251,9 +261,7 @@ def test_a_short_row_may_begin_like_a_comment(tmp_path):
         ("# Stops of the town\n#\n#stop~minutes\n", "1~5"),
         ("%stop~minutes", "1~5"),
         ("#stop_a~stop_b", "oslo~lund"),
-        ("#person~town", "Ada~Oslo"),
         ("#id~title", "a~b"),
-        ("#metoo~hashtag", "Ada~Oslo"),
     ],
 )
 def test_a_commented_header_is_no_row_below_a_given_one(tmp_path, above, row, delimiter):
@@ -285,6 +293,7 @@ def test_a_row_that_begins_like_a_comment_is_kept_with_a_note(tmp_path, first):
         "# 1 Hits,Ada\nBest of,Bob\n",
         "#ai,none yet\n#ml,5\n#db,7\n",
         "#REF!,Smith\n12,Jones\n",
+        "#metoo,hashtag\nAda,Oslo\n",
     ],
 )
 def test_a_value_that_begins_with_a_comment_mark_is_no_header(tmp_path, content):

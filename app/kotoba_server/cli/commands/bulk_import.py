@@ -53,6 +53,7 @@ from kotoba_server.importer.planning.preview import (
 from kotoba_server.importer.progress import Meter, metered
 from kotoba_server.importer.reading import check_header
 from kotoba_server.importer.resume.graph_checks import GraphChecks
+from kotoba_server.importer.resume.marked_rows import require_same_rows
 from kotoba_server.importer.resume.reruns import Reruns
 from kotoba_server.importer.resume.settled_types import SettledTypes
 from kotoba_server.private_files import close_to_others, write_privately
@@ -228,6 +229,7 @@ class _Run:
         if options.again:  # Refuse before the state is forgotten.
             require_ends(self._inputs, lambda _: False)
         await self._reruns.before_import(again=options.again)
+        require_same_rows(ledger, self._identified)
         await self._settle_types({})
         await self._reruns.admit(self._identified, allow_duplicates=options.allow_duplicates)
         require_ends(self._inputs, ledger.names.has_space)
@@ -248,6 +250,7 @@ class _Run:
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
+        require_same_rows(self._ledger, self._identified)
         await self._settle_types({})
         is_starting = not self._ledger.files.records()
         if is_starting and (warning := warning_for_files(self._api.status, self._inputs)):

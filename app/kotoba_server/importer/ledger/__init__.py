@@ -167,6 +167,11 @@ class Ledger:
         self._db.commit()
 
     @property
+    def stores_marked_rows(self) -> bool:
+        """False if a release that took more rows for comments began the import."""
+        return self._db.fact("marked_rows") == "stored"
+
+    @property
     def is_unfinished_bulk_load(self) -> bool:
         return self._db.is_bulk_load
 

@@ -127,6 +127,7 @@ class StateFile:
     def _begin(self) -> None:
         self.set_fact("format", _FORMAT)
         self.set_fact("import", secrets.token_hex(16))
+        self.set_fact("marked_rows", "stored")
 
     def empty(self) -> None:
         for table in _TABLES:

@@ -13,7 +13,7 @@ from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
 from kotoba_server.importer.formats.csv import apoc_csv
 from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, Footer, footer_of, is_subtotal
-from kotoba_server.importer.formats.csv.headings import filled, may_be_row
+from kotoba_server.importer.formats.csv.headings import filled, is_marked_value, may_be_row
 from kotoba_server.importer.formats.csv.layout import Layout, layout_of
 from kotoba_server.importer.formats.csv.records import Record, RecordReader, rejoined
 from kotoba_server.importer.formats.text_files import TextFile, TextLines, text_file
@@ -132,13 +132,27 @@ class _Body:
     def _singly(self, until: int) -> Iterator[_Row | Batch]:
         lines, comment = self._lines, self._layout.comment
         while lines.number < until:
-            if comment and lines.ahead() and lines.ahead()[0].startswith(comment):
+            if comment and lines.ahead() and self._is_comment(lines.ahead()[0]):
                 why = self._doubt_of_comment(lines.take())
                 yield self._left_out(lines.number, why)
             elif (record := self._records.read()) is None:
                 return
             elif record.text.strip("\r\n"):
                 yield self._checked(record)
+
+    def _is_comment(self, text: str) -> bool:
+        """Test a line. Among detected comments, ``#metoo,hashtag`` is a row if it fits."""
+        layout = self._layout
+        if not text.startswith(layout.comment):
+            return False
+        if self._options.comment is not None:
+            return True
+        try:
+            fields = next(layout.dialect.parse([text]))
+        except csv.Error:  # A quoted field may continue in the next line.
+            return not is_marked_value(text)
+        fits = may_be_row(fields, layout.header, layout.dialect.delimiter)
+        return not (fits and is_marked_value(fields[0]))
 
     def _left_out(self, line: int, doubt: str | None) -> Batch:
         return Batch([BadRow(line, doubt, is_layout=True)] if doubt else [], [self._lines.offset])

@@ -14,6 +14,7 @@ __all__ = [
     "filled",
     "has_known_name",
     "is_commented_header",
+    "is_marked_value",
     "is_spaced",
     "is_surely_header",
     "is_units_row",
@@ -26,6 +27,7 @@ __all__ = [
 COMMENT_MARK: Final = re.compile(r"#+|%+|//")
 NO_UNIT: Final = ("", "-")
 """The cells of a row of units that are above columns without one."""
+_MARKED_VALUE: Final = re.compile(r"#+[^\s#]")
 _ROLE: Final = re.compile(r"(?i).*:(ID|START_ID|END_ID|LABEL|TYPE)\b.*|~(id|label|from|to)")
 _KNOWN_NAME: Final = re.compile(
     r"(?i:id|name|source|target|from|to|src|dst|label|type|.*[_. ]id)|\w*[a-z]I[dD]"
@@ -155,7 +157,12 @@ def is_commented_header(record: Record, below: Sequence[Record], given: Sequence
     if any(COMMENT_MARK.match(one.text) for one in below):
         return names == list(given)
     is_known = has_known_name(names) or not set(names).isdisjoint(given)
-    return is_known or _differs_from_rows(names, columns)
+    return is_known or _names_ends(names, columns)
+
+
+def is_marked_value(text: str) -> bool:
+    """Test for a first field such as ``#metoo``. In a comment, a space follows the mark."""
+    return _MARKED_VALUE.match(text) is not None
 
 
 def may_be_row(fields: Sequence[str], header: Sequence[str], delimiter: str) -> bool:
@@ -184,14 +191,12 @@ def _heads_numbers(name: str, column: Sequence[str]) -> bool:
     return is_word and bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
 
 
-def _differs_from_rows(names: Sequence[str], columns: Sequence[Sequence[str]]) -> bool:
-    """Test for a pair such as ``stop_a`` and ``stop_b``, or for lower case above capitals."""
+def _names_ends(names: Sequence[str], columns: Sequence[Sequence[str]]) -> bool:
+    """Test for a pair such as ``stop_a`` and ``stop_b``, unlike the values below it."""
     stems = {name[:-1] for name in names[:2]}
-    values = [text for column in columns for text in column]
     if len(names) > 1 and len(stems) == 1 and len(stem := stems.pop()) > 2:
-        return not any(text.startswith(stem) for text in values)
-    is_lower = all(name[0].islower() for name in names)
-    return len(names) > 1 and is_lower and bool(values) and not any(map(str.islower, values))
+        return not any(text.startswith(stem) for column in columns for text in column)
+    return False
 
 
 def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:

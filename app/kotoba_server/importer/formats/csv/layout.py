@@ -18,6 +18,7 @@ from kotoba_server.importer.formats.csv.headings import (
     filled,
     has_known_name,
     is_commented_header,
+    is_marked_value,
     is_spaced,
     is_surely_header,
     is_units_row,
@@ -450,7 +451,8 @@ def _comment(
     if not odd and not (marked and any(line.startswith("#") for line in above)):
         return ""
     prefix = "#" if len(odd) == len(marked) else "# "
-    if not any(one.text.startswith(prefix) for one in marked):
+    comments = [one.fields for one in marked if one.text.startswith(prefix)]
+    if all(len(fields) == width and is_marked_value(fields[0]) for fields in comments):
         return ""
     notes.append(f"skipped lines that begin with {prefix!r} (--comment none)")
     return prefix
