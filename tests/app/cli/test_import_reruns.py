@@ -705,6 +705,16 @@ def test_an_update_gives_untyped_ids_the_type_of_the_graph(new):
     assert new.edges() == [(1, "KNOWS", 8)]
 
 
+def test_an_untyped_key_under_a_typed_header_is_text_unless_the_graph_has_numbers(new):
+    new.db.cypher("CREATE (:H {badge: 1})")
+    write(new="badge,age:int,room\n8,30,5\n", both="badge,age:int,room\n1,40,6\n8,31,5\n")
+    assert new.load("--update --node-key H=badge --nodes H=new.csv") == 0
+    assert new.load("--update --nodes H=both.csv") == 0
+    assert new.rows("MATCH (n:H) RETURN n.badge, n.age, n.room") == [(1, 40, "6"), (8, 31, "5")]
+    assert new.load("--update --node-key G=badge --nodes G=new.csv --state other") == 0
+    assert new.rows("MATCH (n:G) RETURN n.badge") == [("8",)]
+
+
 @pytest.mark.parametrize(
     ("field", "option", "expected"),
     [

@@ -37,7 +37,7 @@ from kotoba_server.importer.loading.summary import (
     print_json,
     print_table,
 )
-from kotoba_server.importer.loading.unique_keys import find_keys
+from kotoba_server.importer.loading.unique_keys import find_keys, known_keys
 from kotoba_server.importer.model.columns import BadColumn, Column, parse_column
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.options import ImportOptions
@@ -266,7 +266,7 @@ class _Run:
             ledger.forget()
         ledger.require_no_bulk_load()
         await self._reruns.before_update()
-        await self._settle_types(keys.nodes)
+        await self._settle_types(await known_keys(api, keys.nodes))
         of_nodes = await find_keys(
             api,
             self._inputs,

@@ -18,7 +18,7 @@ from kotoba_server.importer.planning.precedents import precedent_in
 from kotoba_server.importer.planning.surveys import NUMERIC
 from kotoba_server.importer.resume.graph_checks import GraphChecks, other_types
 
-__all__ = ["find_keys"]
+__all__ = ["find_keys", "known_keys"]
 
 _POLL_S: Final = 0.2
 _TOLD_AFTER_S: Final = 5.0
@@ -39,12 +39,7 @@ async def find_keys(
     and reports progress to ``waiting``. Raises CommandFailed if one is missing or cannot be built.
     """
     indexes = await _unique_indexes(api)
-    keys: dict[str, Sequence[Column]] = {
-        label: [Column("property", name) for name in found[0]]
-        for label, found in indexes.items()
-        if len(found) == 1
-    }
-    keys |= chosen
+    keys = _keys_of(indexes, chosen)
     needed = set(chosen)
     samples: list[tuple[Input, str, list[NodeRow]]] = []
     for source in (source for source in sources if source.kind == "nodes"):
@@ -69,6 +64,20 @@ async def find_keys(
             coming = [row for _, own, rows in samples if own == label for row in rows]
             keys[label] = [await _with_stored_type(api, label, keys[label][0], coming)]
     return keys
+
+
+async def known_keys(api: Api, chosen: Keys) -> Keys:
+    """Return the key of each label, without declaring or checking any."""
+    return _keys_of(await _unique_indexes(api), chosen)
+
+
+def _keys_of(indexes: Mapping[str, list[list[str]]], chosen: Keys) -> dict[str, Sequence[Column]]:
+    declared = {
+        label: [Column("property", name) for name in found[0]]
+        for label, found in indexes.items()
+        if len(found) == 1
+    }
+    return {**declared, **chosen}
 
 
 def _spaces_of_ends(sources: Sequence[Input]) -> set[str]:

@@ -8,7 +8,7 @@ It began under ``--infer-types``,   It is refused, since those types are unknown
 and the ledger has no types
 The label has the property as text  The column stays text, except under ``--infer-types``.
 The label has it as numbers         Each value that is a number becomes one, also in an :ID column
-                                    that states no type.
+                                    or a key of ``--update`` that states no type.
 ==================================  ==============================================================
 """
 
@@ -67,6 +67,7 @@ class SettledTypes:
         self._graph = graph
         self._ledger = ledger
         self._note = note
+        self._node_keys = node_keys
         self._stored: dict[tuple[Kind, str, str], list[Any]] = {
             ("nodes", label, str(column.name)): ["0"]
             for label, columns in node_keys.items()
@@ -125,15 +126,19 @@ class SettledTypes:
         return settled
 
     def _with_untyped_ids(self, source: Source) -> Source:
-        """Let the IDs of a typed header follow the graph, if they state no type of their own."""
+        """Let the IDs and keys of a typed header follow the graph, unless they state a type."""
         is_node_table = source.kind == "nodes" and source.format == "csv"
         if self._graph is None or not is_node_table or not _infers_ids(source):
             return source
         sample = sample_of(source)
+        labels = labels_of(source, sample) if self._node_keys else ()
+        keys = {key.name for label in labels for key in self._node_keys.get(label, ())}
         ids = {
             field.key: column
             for field, column in named_columns(source, sample)
-            if sample.is_text and column.role == "id" and column.kind is None
+            if sample.is_text
+            and column.kind is None
+            and (column.role == "id" or column.name in keys)
         }
         return replace(source, inferred={**ids, **source.inferred})
 
