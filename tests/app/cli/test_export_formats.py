@@ -131,6 +131,7 @@ async def test_a_saved_result_is_protected_and_imports_unchanged(address, tmp_pa
     rows = [
         {"name": "Ada", "@phone": "+47 555", "zip": "75001", "age": -3, "size": 1.5},
         {"name": "'tis", "@phone": "'=A1", "zip": "NA", "age": 9, "size": 2.25},
+        {"name": "Cy", "@phone": "", "zip": "", "age": 0, "size": 0.5},
     ]
     maps = ", ".join("{" + ", ".join(f"`{k}`: {v!r}" for k, v in row.items()) + "}" for row in rows)
     columns = ", ".join(f"row.`{name}` AS `{name}`" for name in rows[0])

@@ -75,7 +75,7 @@ def _delimited(
         if _is_number(value):
             return repr(value)
         text = text_of(value)
-        if text is None or not (is_formula(text) or (is_marked and text.startswith("'"))):
+        if text is None or not (is_formula(text) or (is_marked and text[:1] in ("", "'"))):
             return text
         protected += 1
         return f"'{text}"
