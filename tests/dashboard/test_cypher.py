@@ -9,6 +9,7 @@ import httpx
 import pytest
 
 from kotoba_client import Client, KotobaError
+from tests.app.importer.formats.reading import properties
 from tests.dashboard.visit import (
     Visitor,
     button,
@@ -155,8 +156,29 @@ def test_results_download_as_png_and_as_csv_whose_formulas_stay_text(page):
     )
     with downloaded(page, "Table as CSV").open(encoding="utf-8-sig", newline="") as file:
         header, row = csv.reader(file)
-    assert header == ["elementId(n)", "labels(n)", "n.name", "'=h", "a", "b", "c", "d"]
+    assert header == [
+        "elementId(n)",
+        "labels(n)",
+        "n.name",
+        "'=h",
+        "a:escaped",
+        "b:escaped",
+        "c",
+        "d",
+    ]
     assert row[1:] == ["Isle", "Skye", "-1", "'=1+1", "' @x", 'é,"\n', ""]
+
+
+def test_a_downloaded_table_imports_with_its_text_unchanged(page):
+    run(
+        page,
+        "UNWIND [['=1', '7', -1], [\"'x\", '', 2]] AS r RETURN r[0] AS a, r[1] AS b, r[2] AS c",
+    )
+    path = downloaded(page, "Table as CSV")
+    assert properties(path.rename(path.with_suffix(".csv"))) == [
+        {"a": "=1", "b": "7", "c": -1},
+        {"a": "'x", "b": "", "c": 2},
+    ]
 
 
 def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):

@@ -9,14 +9,28 @@ import type { Result } from "./result.js";
 const BOM = "\uFEFF";
 /** Text that a spreadsheet would run as a formula. An apostrophe before it keeps it text. */
 const FORMULA = /^(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/;
+/** Text that `kotoba import` may take for a number, and text that it takes for a missing one. */
+const NUMBER = /^[−,.]*[\d０-９][\d０-９,.'’，．\s]*(?:e[+-]?\d+)?$/i;
+const MISSING = /^(?:null|n\/?a|#n\/a|<na>|nan|nat|none|nil|\\n)?$/i;
 
 export function csvOf(result: Result): string {
   const columns = columnsOf(result).flatMap(identifying);
+  const marks = columns.map(({ valueIn }) => needsMark(result.rows.map(valueIn)));
   const lines = [
-    columns.map(({ title }) => title),
-    ...result.rows.map((row) => columns.map(({ valueIn }) => valueIn(row))),
+    columns.map(({ title }, place) => fieldOf(marks[place] ? `${title}:escaped` : title)),
+    ...result.rows.map((row) =>
+      columns.map(({ valueIn }, place) => fieldOf(valueIn(row), marks[place])),
+    ),
   ];
-  return BOM + lines.map((values) => `${values.map(fieldOf).join(",") || '""'}\r\n`).join("");
+  return BOM + lines.map((fields) => `${fields.join(",") || '""'}\r\n`).join("");
+}
+
+/** True if an import would change the column's text: it has a formula, or looks like numbers. */
+function needsMark(values: readonly unknown[]): boolean {
+  const texts = values.filter((value) => value !== null && !isNumber(value)).map(valueText);
+  const present = texts.map((text) => text.trim()).filter((text) => !MISSING.test(text));
+  const looksNumeric = present.length > 0 && present.every((text) => NUMBER.test(text));
+  return looksNumeric || texts.some((text) => FORMULA.test(text));
 }
 
 /** Replaces a column of entities by their ids, and their labels or type. */
@@ -35,10 +49,13 @@ function identifying(column: Column): Column[] {
   ];
 }
 
-function fieldOf(value: unknown): string {
+/** In a marked column, an import removes one leading apostrophe. */
+function fieldOf(value: unknown, isMarked = false): string {
   if (value === null || value === undefined) return "";
   if (isNumber(value)) return valueText(value);
-  const text = valueText(value).replace(FORMULA, "'$&");
+  const plain = valueText(value);
+  const isProtected = FORMULA.test(plain) || (isMarked && /^(?:'|$)/.test(plain));
+  const text = isProtected ? `'${plain}` : plain;
   // Semicolons and tabs are quoted too, since a spreadsheet may split at them.
   return /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
