@@ -175,6 +175,13 @@ def test_a_list_of_ids_stays_text_in_a_property_of_numbers(tmp_path, last):
     assert [row.properties["v"] for row in rows] == ["101,102,103", last, 1]
 
 
+def test_a_list_of_ids_shows_no_decimal_mark_for_other_columns(tmp_path):
+    (row,) = rows_of(tmp_path, {"a.csv": "ids;size\n101,102,103;2,5\n"}, ["a.csv"])
+    assert row.properties == {"ids": "101,102,103", "size": 2.5}
+    (row,) = rows_of(tmp_path, {"a.csv": "ids;size\n101,102,103;12.400\n"}, ["a.csv"])
+    assert row.properties["size"] == "12.400"
+
+
 def test_commas_between_commas_are_decimal_only_in_a_quantity_or_on_request(tmp_path):
     files = {"a.csv": 'groups,price\n"4,10","2,5"\n"4,1",3\n'}
     rows = rows_of(tmp_path, files, ["a.csv"])

@@ -146,7 +146,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
     survey, source = part.survey, part.file.source
     column, kind = survey.column, survey.kind
     if kind is None:
-        is_clear = survey.proven in ({"."}, {","}) and not _may_join_items(part, siblings)
+        is_clear = survey.proven in ({"."}, {","}) and not _may_join_items(survey, siblings)
         decimal = next(iter(survey.proven)) if is_clear else None
         notation = column.notation._replace(decimal=column.notation.decimal or decimal)
         part.choose(replace(column, notation=notation))
@@ -174,7 +174,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
             raise BadSource(f"{source.path}: line {line}, column {column.name}: {_why(kind, text)}")
         if survey.infers and kind == "int" and any(mark in text for mark in proven):
             kind = None if survey.has_long_ints else "float"
-    if kind == "int" and _may_join_items(part, siblings):
+    if kind == "int" and _may_join_items(survey, siblings):
         part.keep_text(f"{survey.separated!r} may be a list; {_converting(part, kind)}")
         return
     chosen = next(iter(proven)) if len(proven) == 1 else None
@@ -187,7 +187,8 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
 
 
 def _proven(surveys: Iterable[Survey], kinds: frozenset[str]) -> set[str]:
-    return {mark for survey in surveys if survey.kind in kinds for mark in survey.proven}
+    sure = (survey for survey in surveys if survey.kind in kinds and not _may_join_items(survey))
+    return {mark for survey in sure for mark in survey.proven}
 
 
 def _may_have_lists(part: _Part) -> bool:
@@ -197,11 +198,11 @@ def _may_have_lists(part: _Part) -> bool:
     return is_open and part.file.sample.delimiter == ","
 
 
-def _may_join_items(part: _Part, siblings: Sequence[_Part]) -> bool:
+def _may_join_items(survey: Survey, siblings: Sequence[_Part] = ()) -> bool:
     """``101,102,103`` is one integer only if an option, its name or another value says so."""
-    survey = part.survey
     is_open = survey.column.notation.decimal is None and not is_quantity(survey.column)
-    has_numbers = any(one.survey.has_thousands or one.survey.has_fractions for one in siblings)
+    surveys = (survey, *(part.survey for part in siblings))
+    has_numbers = any(one.has_thousands or one.has_fractions for one in surveys)
     return survey.separated is not None and is_open and not has_numbers
 
 
