@@ -51,7 +51,7 @@ __all__ = [
     "APPLIED_POLL_S",
     "LAST_INDEX_STATE",
     "IndexTable",
-    "checked_model",
+    "checked_declaration",
     "declare_in",
     "declare_one",
     "drop_in",
@@ -266,7 +266,7 @@ class IndexTable:
         Raises InvalidRequest for names that no entity can have, and TooLarge at ``indexes_max``.
         """
         change = msgspec.structs.replace(
-            _checked(label, names, self._config.limits, unique, kind, search),
+            checked_declaration(label, names, self._config.limits, unique, kind, search),
             name=name,
             for_relationships=for_relationships,
             property_type=property_type,
@@ -516,19 +516,7 @@ def _committed(definitions: Iterable[IndexDefinition]) -> list[IndexDefinition]:
     return [one for one in definitions if one.builder is None]
 
 
-def checked_model(
-    label: str,
-    names: Collection[str],
-    limits: LimitConfig,
-    unique: bool,
-    kind: str,
-    search: SearchSchema | None,
-) -> IndexDefinition:
-    """Return the definition that :meth:`IndexTable.declare` would ask for, or raise as it does."""
-    return _checked(label, names, limits, unique, kind, search).definition()
-
-
-def _checked(
+def checked_declaration(
     label: str,
     names: Collection[str],
     limits: LimitConfig,
@@ -536,6 +524,7 @@ def _checked(
     kind: str,
     search: SearchSchema | None,
 ) -> _Change:
+    """Return the request for a new index. Raises InvalidRequest for impossible names."""
     if kind != "lookup":
         for one in (label,) if search is None else search.labels:
             _check_names(one, names, limits)

@@ -20,7 +20,7 @@ from cluster_core.catalog.schema.index_batches import (
     Removal,
     schema_conflict,
 )
-from cluster_core.catalog.schema.indexes import checked_model, require_room_for
+from cluster_core.catalog.schema.indexes import checked_declaration, require_room_for
 from cluster_core.common.scheduling.deadlines import in_ms, left_ms
 from cluster_core.common.versioning.versions import V0_10_COMMAND_BATCHES, require_version
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -81,14 +81,14 @@ class StagedSchema(Schema):
         require_short_name(index)
         limits = self._context.limits
         model = replace(
-            checked_model(
+            checked_declaration(
                 index.label,
                 index.properties,
                 limits,
                 index.unique,
                 stored_kind(index),
                 index.search,
-            ),
+            ).definition(),
             id=next(self._ids),
             name=index.name,
             for_relationships=index.for_relationships,
