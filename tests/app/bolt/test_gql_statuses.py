@@ -79,6 +79,15 @@ async def test_an_error_has_its_specific_statuses_and_then_its_class(session, st
     assert general in ("22000", "42000")
 
 
+async def test_a_refused_mixture_of_statements_has_its_status(session):
+    transaction = await session.begin_transaction()
+    await transaction.run("DROP INDEX none IF EXISTS")
+    with pytest.raises(Neo4jError) as raised:
+        await transaction.run("CREATE ()")
+    await transaction.close()
+    assert raised.value.gql_status == "25N01"
+
+
 async def test_a_result_in_several_parts_has_data(session):
     result = await session.run("UNWIND range(1, 5000) AS n RETURN n, $text", text="a" * 500)
     assert len(await result.values()) == 5000
