@@ -98,6 +98,8 @@ class Traits(NamedTuple):
     """For dynamic Cypher, the unsorted lists in its rows, taken as a list of maps."""
     is_administration: bool = False
     """It changes or lists users, roles, privileges, aliases or databases."""
+    changes_only_policies: bool = False
+    """It sets or removes expiry policies, and writes nothing else."""
 
 
 class Program(Protocol):

@@ -95,8 +95,13 @@ class PreparedQuery:
         self.general.rewrite(Assumptions(), limits)
         self.review = review(query, info, text)._replace(literals=self.lifted)
         self.variants = None if self.general.folder is None else Variants(bind, limits)
+        policies = sum(it.writes and it.name.startswith("kotoba.expiry.") for it in info.procedures)
         self.traits = Traits(
-            *as_written, info.uses_positions, info.unsorted_result, info.lists_administration
+            *as_written,
+            info.uses_positions,
+            info.unsorted_result,
+            info.lists_administration,
+            changes_only_policies=0 < policies == info.writes,
         )
         self.access: Access = "write" if bound.writes and mode != "explain" else "read"
         self.in_transactions = info.writes_in_transactions > 0 and mode != "explain"

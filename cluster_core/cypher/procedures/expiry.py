@@ -87,7 +87,7 @@ async def _set(call: Invocation, name: Datum, after: Datum, config: Datum) -> Re
         raise argument_error(f"the only option is `deleteExisting`, not `{min(unknown):.256}`")
     if index.kind != "range" or len(index.properties) != 1:
         raise argument_error(f"expiry needs a range index on one property, which `{name}` is not")
-    if index.state != "ready":
+    if index.state != "ready" and index.id > 0:  # else this transaction has created it
         raise argument_error(f"the index `{name}` is not online yet: CALL db.awaitIndexes() first")
     due = DueElements(index.label, index.properties[0], index.for_relationships, after_ms)
     widened = _widened_cutoffs(index, due, call.functions.now_ms)

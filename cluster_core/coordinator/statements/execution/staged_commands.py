@@ -25,17 +25,34 @@ class _Kind(StrEnum):
     READ = "Read query"
     WRITE = "Write query"
     SCHEMA = "Schema modification"
+    POLICY = "Change of an expiry policy"
     ADMINISTRATION = "Administration command"
 
 
 _KINDS: Final = {"read": _Kind.READ, "write": _Kind.WRITE, "schema": _Kind.SCHEMA}
 _MIXTURES: Final = {
-    (_Kind.READ, _Kind.WRITE): _Kind.WRITE,
-    (_Kind.WRITE, _Kind.READ): _Kind.WRITE,
-    (_Kind.READ, _Kind.SCHEMA): _Kind.SCHEMA,
-    (_Kind.SCHEMA, _Kind.READ): _Kind.SCHEMA,
+    order: pair[1]
+    for pair in (
+        (_Kind.READ, _Kind.WRITE),
+        (_Kind.READ, _Kind.SCHEMA),
+        (_Kind.READ, _Kind.POLICY),
+        (_Kind.POLICY, _Kind.WRITE),
+        (_Kind.POLICY, _Kind.SCHEMA),
+    )
+    for order in (pair, pair[::-1])
 }
-"""The different kinds that may share a transaction, and the kind that it then has."""
+"""The different kinds that may share a transaction, and the kind that it then has.
+
+A procedure that changes the schema counts as a write, so beside a policy only an actual change of
+the graph is refused.
+"""
+
+
+def _kind_of(program: Program) -> _Kind:
+    if program.traits.is_administration:
+        return _Kind.ADMINISTRATION
+    is_policy = program.access == "write" and program.traits.changes_only_policies
+    return _Kind.POLICY if is_policy else _KINDS[program.access]
 
 
 class StagedCommands:
@@ -59,7 +76,7 @@ class StagedCommands:
 
     def admit(self, program: Program) -> None:
         """Note the next statement. Raises MixedTransaction."""
-        kind = _Kind.ADMINISTRATION if program.traits.is_administration else _KINDS[program.access]
+        kind = _kind_of(program)
         if self._kind not in (None, kind):
             if (self._kind, kind) not in _MIXTURES:
                 raise MixedTransaction(f"Tried to execute {kind} after executing {self._kind}")

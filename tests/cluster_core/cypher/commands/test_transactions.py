@@ -287,6 +287,37 @@ async def test_a_procedure_changes_the_schema_only_without_changes_of_the_graph(
     await commit(node, "CREATE ()", ASSERT, "CREATE ()")
 
 
+async def test_expiry_policies_change_together_with_their_indexes(node):
+    policies = "CALL kotoba.expiry.list() YIELD name RETURN collect(name)"
+    set_on, remove = (
+        "CALL kotoba.expiry.set('{}', duration('P1D'))",
+        "CALL kotoba.expiry.remove('{}')",
+    )
+    await run(node, "CREATE (:A {due: datetime('2001-01-01')})")
+    for statements, indexes, expiring in (
+        ([index("x"), "CALL db.awaitIndexes()", set_on.format("x")], ["x"], ["x"]),
+        ([remove.format("x"), "DROP INDEX x", index("y")], ["y"], []),
+        ([set_on.format("y"), index("z"), set_on.format("z"), "DROP INDEX z"], ["y"], ["y"]),
+        ([index("z"), set_on.format("z"), remove.format("z")], ["y", "z"], ["y"]),
+        ([remove.format("y"), "CALL apoc.schema.assert({}, {})"], [], []),
+    ):
+        transaction = await begun(node, *statements)
+        assert (await transaction.run(policies)).rows == [[expiring]], statements
+        await transaction.commit()
+        assert await run(node, "CALL db.awaitIndexes()", policies) == [[expiring]], statements
+        assert await run(node, INDEXES) == [[indexes]], statements
+    with pytest.raises(CypherError, match="deleteExisting"):
+        await commit(node, index("due"), set_on.format("due"))
+    await run(node, index("x"), "CALL db.awaitIndexes()")
+    for statements in (
+        [set_on.format("x"), "CREATE ()"],
+        [index("y"), f"{set_on.format('x')} CREATE ()"],
+        [set_on.format("x"), "CREATE ROLE r"],
+    ):
+        with pytest.raises(MixedTransaction):
+            await commit(node, *statements)
+
+
 async def test_a_procedure_that_fails_keeps_what_it_had_dropped(node):
     await run(node, unique("key"), "CREATE (:C {x: 1}), (:C {x: 1})")
     with pytest.raises(CypherError, match="Unable to create Constraint"):

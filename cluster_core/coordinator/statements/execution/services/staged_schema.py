@@ -66,7 +66,15 @@ class StagedSchema(Schema):
             if index.id in self._policies:
                 changed = self._context.expiry.with_policy(*self._policies[index.id])
                 indexes[position] = Index.of(changed)
-        return indexes + [Index.of(it.model, "building", 0.0) for it in self._creations.values()]
+        return indexes + [Index.of(it.model, "building", 0.0) for it in self._with_policies()]
+
+    def _with_policies(self) -> tuple[Creation, ...]:
+        """Return the creations. Another transaction's equal index would lack the policy of one."""
+        with_policy, policies = self._context.expiry.with_policy, self._policies
+        return tuple(
+            Creation(with_policy(*policies[index]), False) if index in policies else creation
+            for index, creation in self._creations.items()
+        )
 
     def _visible(self, definitions: Iterable[IndexDefinition]) -> list[IndexDefinition]:
         kept = [one for one in super()._visible(definitions) if one.id not in self._removals]
@@ -112,8 +120,8 @@ class StagedSchema(Schema):
     async def drop(self, index: Index, deadline: float, *, may_be_gone: bool = False) -> bool:
         definition = (await self._namespace(deadline)).by_id.get(index.id)
         self._table.require_open()
+        self._policies.pop(index.id, None)
         if definition is not None and self._creations.pop(index.id, None) is None:
-            self._policies.pop(index.id, None)
             self._removals[index.id] = Removal(definition, may_be_gone)
             self._require_committable()
         return definition is not None
@@ -176,8 +184,8 @@ class StagedSchema(Schema):
             batch = IndexBatch(
                 builder,
                 tuple(self._removals.values()),
-                tuple(self._creations.values()),
-                tuple(self._policies.values()),
+                self._with_policies(),
+                tuple(policy for index, policy in self._policies.items() if index > 0),
             )
             try:
                 if self._has_constraints():
