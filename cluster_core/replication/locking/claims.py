@@ -1,9 +1,10 @@
 """Claims: what a transaction asks leaders to keep other writers away from.
 
 A claim has exclusive *locks*, and a *footprint* of what its transaction will write. One that also
-has reads is a *reservation*. Two claims conflict if they share a lock, or if the footprint of one
-may meet the locks or the reads of the other. A footprint only lets transactions take turns early:
-it may miss a write, because each write is checked against the claims when it is evaluated.
+has reads is a *reservation*. Two claims conflict if they share a lock, if one locks a label of an
+entity that the other locks, or if the footprint of one may meet the locks or the reads of the
+other. A footprint only lets transactions take turns early: it may miss a write, because each write
+is checked against the claims when it is evaluated.
 
 Keys are user keys of entities and unique keys, and adjacency prefixes, as in a read set. They are
 the keys of dictionaries, which unlike sets keep their order.
@@ -83,6 +84,11 @@ class Claim(msgspec.Struct, array_like=True):
     """True if the reservation was taken after a failed attempt, to protect the next one."""
     targets: list[Image] = []
     """The images of the latest request that matter only to such a reservation, or to classes."""
+    shapes: list[Image] = []
+    """The kinds and stored labels of the locked entities, without values."""
+    exclusive: list[PredicateRead] = []
+    """The ``classes`` that a client relies on as locks. They wait for each holder of a lock with
+    such a shape, while the others only protect an attempt to commit."""
 
     def __bool__(self) -> bool:
         return bool(
@@ -109,10 +115,12 @@ class Claim(msgspec.Struct, array_like=True):
         self.changed = union(self.changed, other.changed)
         self.precision = other.precision or self.precision
         self.targets = other.targets or self.targets
+        self.shapes = list(dict.fromkeys(self.shapes + other.shapes))
         self.is_for_retry |= other.is_for_retry
         if other.is_reservation:
             self.reads |= other.reads
             self.classes = _merged(self.classes, other.classes)
+            self.exclusive = _merged(self.exclusive, other.exclusive)
             self.predicates = _merged(self.predicates, other.predicates)
             self.usage = union(self.usage, other.usage)
 
@@ -120,15 +128,19 @@ class Claim(msgspec.Struct, array_like=True):
         """Drop the reservation, except for ``searches`` and the keys ``reads``."""
         self.predicates = searches if self.predicates or self.classes else []
         self.reads, self.classes = {key: None for key in reads if key in self.reads}, []
-        self.is_for_retry = False
+        self.exclusive, self.is_for_retry = [], False
 
     def beyond(self, held: Claim) -> Claim:
         """Return what ``held`` lacks. It is empty if that is only some of the footprint."""
+        exclusive = [read for read in self.exclusive if read not in held.exclusive]
         rest = msgspec.structs.replace(
             self,
             locks=_without(self.locks, held.locks),
-            classes=[read for read in self.classes if read not in held.classes],
+            classes=[it for it in self.classes if it in exclusive or it not in held.classes],
+            exclusive=exclusive,
         )
+        if not rest.locks and any(shape not in held.shapes for shape in self.shapes):
+            rest.locks = self.locks  # their labels have changed between the read and the grant
         if union(held.usage, self.usage) == held.usage:
             rest.reads = _without(self.reads, held.reads)
             rest.predicates = [read for read in self.predicates if read not in held.predicates]
@@ -172,6 +184,8 @@ class Claim(msgspec.Struct, array_like=True):
             return True
         if not other.is_reservation:
             return False
+        if any(shape.may_match(read) for read in other.exclusive for shape in self.shapes):
+            return True
         if self.writes and _intersect(self.writes, other.reads):
             return True
         shared = self.locks and self.locks.keys() & other.reads.keys()

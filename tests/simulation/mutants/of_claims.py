@@ -9,7 +9,11 @@ from msgspec.structs import replace
 
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.isolation import serializable
-from cluster_core.coordinator.statements.execution.locking import reservation_policy, write_locks
+from cluster_core.coordinator.statements.execution.locking import (
+    claim_builder,
+    reservation_policy,
+    write_locks,
+)
 from cluster_core.coordinator.statements.execution.locking.claim_builder import Extent
 from cluster_core.coordinator.statements.execution.locking.precision import StatementFilter
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
@@ -20,8 +24,9 @@ from cluster_core.cypher.engine import _programs
 from cluster_core.cypher.logical import node_usage
 from cluster_core.graph.evaluation import evaluate_write_set
 from cluster_core.graph.evaluation.node_usage import NO_USAGE
+from cluster_core.graph.model.records import VERTEX
 from cluster_core.replication.locking.claim_table import ClaimTable
-from cluster_core.replication.locking.claims import Claim
+from cluster_core.replication.locking.claims import Claim, Image
 from cluster_core.replication.locking.precision_locks import PrecisionMatcher
 from cluster_core.txn import atomic, executor, participant, read_validation
 from cluster_core.txn.claims import claimant, leader, waiting_policy
@@ -244,6 +249,19 @@ def commits_after_losing_a_lock(patch):
         await asyncio.sleep(0)
 
     patch.setattr(Claimant, "_confirm", trusting)
+
+
+def locks_a_label_over_its_elements(patch):
+    """A claim does not tell the labels of what it locks."""
+    patch.setattr(claim_builder, "_shape_of", lambda _: Image(VERTEX, ()))
+
+
+def keeps_the_labels_of_a_stale_run(patch):
+    """A run that finds other labels on what it has locked does not tell the leader."""
+    beyond = Claim.beyond
+    patch.setattr(
+        Claim, "beyond", lambda self, held: beyond(self, replace(held, shapes=self.shapes))
+    )
 
 
 def lists_no_witness(patch):
@@ -493,6 +511,18 @@ MUTANTS = [
         "a commit fails if a lock was lost",
         mutual_exclusion.lose_a_lock_without_notice,
         "both commit",
+    ),
+    _seen_by(
+        locks_a_label_over_its_elements,
+        "a lock on a label waits for the locks on its elements",
+        mutual_exclusion.lock_a_label_over_a_held_element,
+        "did not wait",
+    ),
+    _seen_by(
+        keeps_the_labels_of_a_stale_run,
+        "a lock has the labels that its element had at the grant",
+        mutual_exclusion.lock_a_label_that_a_held_element_has_just_got,
+        "did not wait",
     ),
     _seen_by(
         lists_no_witness,

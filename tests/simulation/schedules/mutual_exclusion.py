@@ -4,17 +4,25 @@ The rival changes nothing, so no validation can fail them: the lock protects wor
 """
 
 import asyncio
+from contextlib import contextmanager
 from unittest.mock import patch
 
+from cluster_core.coordinator.statements.execution.isolation import statement_claims
+from cluster_core.coordinator.statements.execution.locking import (
+    claim_builder,
+    reservation_policy,
+    write_locks,
+)
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.lost_claims import drop_all_claims
 from tests.simulation.schedules.lock_waits import LOCK, outcome_of, transaction, waiting
 from tests.simulation.schedules.open_transactions import Session, prepared
+from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import hand_over, leading, read, replica_of, set_links
 
-__all__ = ["LOSSES", "keep_a_lock_while_idle"]
+__all__ = ["LOSSES", "keep_a_lock_while_idle", "locking_labels"]
 
 _BOTH = "both commit after holding one lock at once"
 
@@ -110,6 +118,106 @@ async def lose_a_lock_before_the_response(world, lock=LOCK, **options):
         await holder.run(lock, x=x)
     await transaction(third, (LOCK, x), **options)
     await _require_failure(holder)
+
+
+# Locks on labels.
+
+_ITEMS = 6
+_LOCK_ITEMS = "MATCH (n:Item) WITH collect(n) AS all CALL apoc.lock.nodes(all) RETURN 1"
+_LOCK_ONE = "MATCH (n {k: $k}) CALL apoc.lock.nodes([n]) RETURN 1"
+_READ_COMMITTED = {"isolation": "read-committed"}
+
+
+@contextmanager
+def locking_labels(beyond):
+    """Have a transaction lock labels if it touches more than ``beyond`` elements."""
+    with (
+        patch.object(claim_builder, "LOCKED_MAX", beyond),
+        patch.object(statement_claims, "LOCKED_MAX", beyond),
+        patch.object(write_locks, "LOCKED_MAX", beyond),
+        patch.object(reservation_policy, "CHANGES_MAX", beyond),
+    ):
+        yield
+
+
+async def _with_items(world):
+    """Create items with keys from 1, and other nodes with the keys 0 and -1. Return the servers."""
+    await prepared(world)
+    for k in range(-1, _ITEMS + 1):
+        await cypher(world.nodes[0], f"CREATE (:{'Item' if k > 0 else 'Other'} {{k: {k}}})")
+    return world.nodes
+
+
+async def _holder_of(node, *keys):
+    holder = Session(node, **_READ_COMMITTED)
+    for k in keys:
+        await holder.run(_LOCK_ONE, k=k)
+    return holder
+
+
+async def lock_a_label_over_a_held_element(world, **options):
+    """The holder's latest lock is on another label. It may go on while the job waits for it."""
+    node, other, third = await _with_items(world)
+    with locking_labels(3):
+        holder, job = await _holder_of(node, 1, 0), Session(other, **options)
+        locking = await waiting(job.run(_LOCK_ITEMS), 2)
+        await cypher(third, "MATCH (n:Other {k: -1}) SET n.seen = true")
+        for k in range(2, _ITEMS + 1):
+            await holder.run(_LOCK_ONE, k=k)
+        assert not locking.done(), _BOTH
+        await holder.commit()
+        await locking
+        await job.commit()
+
+
+async def lock_a_label_that_a_held_element_has_just_got(world, **options):
+    """The holder has asked for its lock before the element got the label."""
+    node, other, third = await _with_items(world)
+    with locking_labels(3):
+        labeller, job = Session(third), Session(other, **options)
+        await labeller.run("MATCH (n:Other {k: 0}) SET n:Item")
+        holding = await waiting(_holder_of(node, 0))
+        await labeller.commit()
+        holder = await holding
+        locking = await waiting(job.run(_LOCK_ITEMS), 2)
+        await holder.commit()
+        await locking
+        await job.commit()
+
+
+async def lock_a_label_among_busy_holders(world, **options):
+    """Some item is locked at every moment, and another label throughout. The job gets its turn."""
+    nodes, is_over = await _with_items(world), asyncio.Event()
+
+    async def keep_locking(k):
+        while not is_over.is_set():
+            holder = await _holder_of(nodes[k % 3], k)
+            await asyncio.sleep(0.2 + 0.03 * k)
+            await holder.commit()
+
+    with locking_labels(3):
+        unrelated, job = await _holder_of(nodes[0], 0), Session(nodes[1], **options)
+        clients = asyncio.gather(*map(keep_locking, range(1, _ITEMS + 1)))
+        await asyncio.sleep(0.5)
+        locking = asyncio.ensure_future(job.run(_LOCK_ITEMS))
+        await world.until(locking.done, 3, "the job has its turn")
+        await locking
+        await job.commit()
+        is_over.set()
+        await clients
+        await unrelated.commit()
+
+
+async def retry_a_large_statement_beside_a_holder(world):
+    """An auto-commit statement shows no lock to its client, and waits only for its own targets."""
+    node, other, third = await _with_items(world)
+    with locking_labels(3):
+        untouched, touched = await _holder_of(node, 1), await _holder_of(third, 2)
+        job = await waiting(cypher(other, "MATCH (n:Item) WHERE n.k > 1 SET n.seen = true"))
+        await touched.commit()
+        await world.until(job.done, 3, "the job passes a lock that it does not need")
+        await job
+        await untouched.commit()
 
 
 LOSSES = [

@@ -2,20 +2,19 @@
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.isolation import statement_claims
-from cluster_core.coordinator.statements.execution.locking import (
-    claim_builder,
-    reservation_policy,
-    write_locks,
-)
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.lock_waits import LOCK
 from tests.simulation.schedules.mutual_exclusion import (
     LOSSES,
     keep_a_lock_while_idle,
+    lock_a_label_among_busy_holders,
+    lock_a_label_over_a_held_element,
+    lock_a_label_that_a_held_element_has_just_got,
+    locking_labels,
     lose_a_lock_at_a_deposed_leader,
     lose_a_lock_before_the_response,
     lose_a_lock_without_notice,
+    retry_a_large_statement_beside_a_holder,
 )
 from tests.simulation.schedules.open_transactions import INCREMENT
 
@@ -59,10 +58,26 @@ def test_every_kind_of_lock_excludes(schedule, isolation, lock):
     ],
 )
 @either_level
-def test_a_lock_on_a_label_excludes(schedule, isolation, monkeypatch):
+def test_a_lock_on_a_label_excludes(schedule, isolation):
     """Every server has such a lock, so a change of leader alone does not let the rival in."""
-    for module in claim_builder, statement_claims, write_locks:
-        monkeypatch.setattr(module, "LOCKED_MAX", 1)
-    monkeypatch.setattr(reservation_policy, "CHANGES_MAX", 1)
     lock = "MATCH (n) WITH collect(n) AS all CALL apoc.lock.nodes(all) RETURN 1"
-    play(3, lambda world: schedule(world, lock, isolation=isolation))
+    with locking_labels(1):
+        play(3, lambda world: schedule(world, lock, isolation=isolation))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        lock_a_label_over_a_held_element,
+        lock_a_label_that_a_held_element_has_just_got,
+        lock_a_label_among_busy_holders,
+    ],
+)
+@either_level
+def test_a_lock_on_a_label_takes_turns_with_the_locks_on_its_elements(schedule, isolation):
+    play(3, lambda world: schedule(world, isolation=isolation))
+
+
+def test_a_large_statement_waits_only_for_the_locks_on_its_targets():
+    play(3, retry_a_large_statement_beside_a_holder)

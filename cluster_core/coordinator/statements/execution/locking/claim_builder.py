@@ -116,6 +116,7 @@ class ClaimBuilder:
         lists_keys = count <= LOCKED_MAX
         names = self._tracker.searched_names() if count <= CHANGES_MAX else []
         claim.changed, images = self.store.changes.assigned, dict[Image, None]()
+        shapes: dict[Image, None] = {}
         async for some in in_slices(self.store.changes.unmask(elements), ELEMENTS_PER_TURN):
             stored = [it for it in some if len(it.id) == ID_BYTES]
             new = [it for it in some if len(it.id) != ID_BYTES and not it.deleted]
@@ -123,16 +124,20 @@ class ClaimBuilder:
                 claim.changed = None
             for element in stored + new if names else _one_of_each_shape(stored + new):
                 images.update(dict.fromkeys(_images_of(element, names)))
+                if len(element.id) == ID_BYTES:
+                    shapes[_shape_of(element)] = None
             if lists_keys:
                 self._add_locks(claim, stored, new)
             if lists_keys and with_links:
                 gone = (it for it in stored if it.deleted)
                 links = (it for it in chain(gone, new) if type(it) is Relationship)
                 claim.writes.update(dict.fromkeys(chain.from_iterable(map(self._lists_of, links))))
-        claim.images = list(images) if len(images) <= IMAGES_MAX else list(map(Image, _KINDS))
+        claim.images, claim.shapes = _bounded(images), _bounded(shapes)
         if extent >= Extent.LABELS or not lists_keys:
             changed = (image for image in claim.images if not image.is_new)
             claim.classes = _classes([(image.kind, image.labels or ()) for image in changed])
+        if not lists_keys:
+            claim.exclusive = claim.classes
 
     def _add_locks(self, claim: Claim, stored: list[Element], new: list[Element]) -> None:
         if stored:
@@ -199,6 +204,17 @@ def _images_of(element: Element, names: Sequence[str]) -> Iterator[Image]:
         before = record.labels if isinstance(record, Vertex) else labels
         if names or before != labels:
             yield Image(kind, before, False, _values(record.properties, names))
+
+
+def _shape_of(stored: Element) -> Image:
+    if isinstance(stored, Relationship):
+        return Image(EDGE, (stored.type,))
+    record = stored.record
+    return Image(VERTEX, record.labels if isinstance(record, Vertex) else _labels_of(stored))
+
+
+def _bounded(images: dict[Image, None]) -> list[Image]:
+    return list(images) if len(images) <= IMAGES_MAX else list(map(Image, _KINDS))
 
 
 def _labels_of(element: Element) -> tuple[str, ...] | None:

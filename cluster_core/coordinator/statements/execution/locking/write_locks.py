@@ -403,7 +403,11 @@ class WriteLocks:
         return self._builder
 
     async def _build(self, store: SnapshotStore, extent: Extent) -> Claim:
-        return await self._builder_of(store).build(extent)
+        """Labels exclude only for a client that sees them locked. A commit checks each key."""
+        claim, claimant = await self._builder_of(store).build(extent), self._claimant
+        if not (self.relies_on_locks or (claimant is not None and claimant.is_reservation_a_lock)):
+            claim.exclusive = []
+        return claim
 
     async def _claim(
         self, store: SnapshotStore, claim: Claim, deadline: float, *, validates: bool = True
