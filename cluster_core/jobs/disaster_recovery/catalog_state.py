@@ -104,15 +104,22 @@ def _indexes(
     A unique index is rebuilt under a new id above ``highest``. Partitions may have rolled back to
     different times, so a vertex may lack its key, or a key may belong to a missing vertex.
 
+    A provisional constraint is dropped, and displaces none. Only the meta group knows which are:
+    a partition's copy names its builder even after the commit.
+
     Expiry policies end, because their removal, or renewals of elements, may have been lost.
     """
     known = {one.id: one for one in built} | {one.id: one for one in declared}
     dropped = {one.id for one in (*declared, *built) if one.state >= IndexState.DROPPING}
+    dropped |= {one.id for one in declared if one.builder}
     left = {one.id for one in declared} | {one.id for one in built if one.state < IndexState.GONE}
-    newest = {target_of(one): one.id for _, one in sorted(known.items())}
+    committed = (one for _, one in sorted(known.items()) if not (one.builder and one.id in dropped))
+    newest = {target_of(one): one.id for one in committed}
     for index in sorted(left):
         one = known[index]
         is_wanted = index not in dropped and newest[target_of(one)] == index
+        if is_wanted:
+            one = msgspec.structs.replace(one, builder=None)
         if is_wanted and one.unique:
             highest += 1
             yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)

@@ -101,3 +101,19 @@ def test_a_unique_index_is_rebuilt_under_another_id() -> None:
         2: DROPPING,
         6: BUILDING,
     }
+
+
+def with_builder(id: int, state: IndexState) -> IndexDefinition:
+    return msgspec.structs.replace(index(id, state), builder=("node1", b"token"))
+
+
+def test_a_constraint_that_was_never_committed_displaces_none() -> None:
+    old, provisional = index(1, READY), with_builder(2, READY)
+    assert carried([old, provisional], [old, provisional]) == {1: BUILDING, 2: DROPPING}
+    assert carried([old], [old, with_builder(2, GONE)]) == {1: BUILDING}
+
+
+def test_a_constraint_known_only_to_partitions_is_not_left_as_an_orphan() -> None:
+    after = dict(carried_over([], NEW, {0: [with_builder(1, READY)]}))
+    recovered = decode_definition(after[keys.index_definition(META_GROUP, 1)])
+    assert (recovered.state, recovered.builder) == (BUILDING, None)
