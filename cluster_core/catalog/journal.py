@@ -1,8 +1,9 @@
 """Catalog journal: an undo log of indexes and credentials.
 
 The catalog has no MVCC versions, so a backup copies this log to let a restore return to the
-definitions of any moment. Each change adds its entry in its own command. The journal is kept only
-while a backup job pins history, and only from that pin on (``jobs/backup/pins.py``).
+definitions of any moment, and a standby that lags keeps a constraint until it is replaced. Each
+change adds its entry in its own command. The journal is kept only while a backup job or a standby
+pins history, and only from that pin on (``jobs/backup/pins.py``).
 """
 
 from collections import deque
@@ -14,6 +15,7 @@ from cluster_core.catalog.credentials import Credentials
 from cluster_core.common.types import META_GROUP, Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 
 __all__ = [
@@ -21,6 +23,7 @@ __all__ = [
     "CredentialsChanged",
     "IndexChanged",
     "Journal",
+    "dropped_at",
     "keep",
     "read",
     "record",
@@ -115,6 +118,16 @@ def read(evaluation: Evaluation, after: Timestamp) -> Journal | None:
             break
         changes.appendleft(change)
     return Journal(since, [change for change in changes if change.at > since])
+
+
+def dropped_at(meta: Replica, database: int, at: Timestamp) -> list[IndexDefinition]:
+    """Return the indexes that the applied command with the timestamp ``at`` has dropped."""
+    changes = (_decode(value) for _, value in meta.scan_prefix(_key(at)))
+    return [
+        change.definition
+        for change in changes
+        if isinstance(change, IndexChanged) and change.is_dropped and change.database == database
+    ]
 
 
 def _key(timestamp: Timestamp) -> bytes:

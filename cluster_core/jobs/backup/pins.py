@@ -25,7 +25,7 @@ from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp, rfc3339, wall_of
-from cluster_core.common.reports.status import PinStatus
+from cluster_core.common.reports.status import STANDBY_PIN_PREFIX, PinStatus
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.errors import (
@@ -241,7 +241,8 @@ class Pins:
             table = PinTable(before.version + 1, table.pins)
         if table != before:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
-        needed = (it.timestamp for key, it in table.pins.items() if key.startswith(OF_BACKUPS))
+        readers = OF_BACKUPS, STANDBY_PIN_PREFIX
+        needed = (it.timestamp for key, it in table.pins.items() if key.startswith(readers))
         journal.keep(draft, evaluation, min(needed, default=None))
         return table
 

@@ -10,10 +10,12 @@ indexes stay the same, a standby that has reached N has everything up to the clo
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.common.hlc import HybridClock, first_of_ms
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.errors import NoLeader
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.standby.databases import OtherDatabases
 from cluster_core.jobs.standby.protocol import ListedDatabase, encode
@@ -64,6 +66,25 @@ class Listing:
         if listed is None or listed.catalog is not catalog or at not in listed.valid:
             listed = self._indexes[database] = _list_indexes(catalog, at)
         return listed
+
+    async def for_window(
+        self, info: DatabaseInfo, after: Timestamp, deadline: float
+    ) -> tuple[ListedIndexes, Timestamp]:
+        """Return the indexes for a window that starts at ``after``, and its latest end.
+
+        The window ends where a new constraint begins. Until then it has the indexes that the same
+        transaction has dropped, so the standby replaces them in one step, as this cluster did.
+        """
+        database = self._others.open(info)
+        catalog = await database.indexes.newest(deadline)
+        ready = (one for one in catalog if one.since > after and one.state is IndexState.READY)
+        if starts := sorted({one.since for one in ready if is_constraint(one)}):
+            await self._others.catalog.catch_up(deadline)
+            if (meta := database.meta.replica) is None:
+                raise NoLeader("the catalog is not available on this server yet; try again")
+            replaced = (one for at in starts for one in journal.dropped_at(meta, info.id, at))
+            catalog = [*catalog, *replaced]
+        return self.indexes(info.id, catalog, after), min(starts, default=TIMESTAMP_MAX)
 
     async def databases(self, deadline: float) -> list[ListedDatabase]:
         """List the databases other than ``neo4j``. One that is missing was certainly dropped."""

@@ -212,13 +212,12 @@ class Primary:
                 deadline,
                 always_renews=self._listing.has_stalled_by(needed),
             )
-        upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
+        listed, latest = await self._listing.for_window(info, asked.after, deadline)
+        upto = asked.upto or max(asked.after, min(closed, latest, asked.after + asked.span))
         if upto > asked.after:
             span = Span(self._cluster_id, asked.after, upto)
             pages, place = await self._changes.pages(info, span, asked.place, deadline)
             answer = replace(answer, pages=pages, place=place)
-        catalog = await self._others.open(info).indexes.newest(deadline)
-        listed = self._listing.indexes(info.id, catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
         answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
         if info.id:

@@ -3,13 +3,17 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.access.credential_table import CredentialTable, Swap
 from cluster_core.catalog.database_batches import DatabaseBatches
 from cluster_core.catalog.schema.index_batches import IndexBatches
 from cluster_core.coordinator.statements.execution.services.staged_schema import StagedSchema
+from cluster_core.jobs.backup import definitions
+from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules import commands
+from tests.simulation.schedules import commands, provisional_constraints
 from tests.simulation.schedules.databases import ONE_PARTITION
 
 __all__ = ["MUTANTS"]
@@ -48,7 +52,44 @@ def overwrites_concurrent_accounts(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CredentialTable, "accepts", lambda self, evaluation, swap: True)
 
 
+def copies_provisional_constraints(patch: pytest.MonkeyPatch) -> None:
+    """A backup or clone takes each constraint that is built, also before its commit."""
+    since = definitions._in_effect_since
+    patch.setattr(
+        definitions, "_in_effect_since", lambda index, at: since(replace(index, builder=None), at)
+    )
+
+
+def drops_a_replaced_constraint_early(patch: pytest.MonkeyPatch) -> None:
+    """A standby that lags drops a constraint before it has the replacement."""
+    patch.setattr(journal, "dropped_at", lambda *_: [])
+
+
 MUTANTS = [
+    *(
+        Mutant(
+            broken=broken,
+            area="Transactions",
+            rule=rule,
+            scenario=Everywhere(schedule, ONE_PARTITION),
+            checker="schedule",
+            message="its source never had",
+            within=1,
+            quick=False,
+        )
+        for broken, rule, schedule in (
+            (
+                copies_provisional_constraints,
+                "a copy has no provisional constraint",
+                provisional_constraints.clone_during_the_build,
+            ),
+            (
+                drops_a_replaced_constraint_early,
+                "a standby replaces a constraint in one step",
+                in_pair(provisional_constraints.follow_during_the_build),
+            ),
+        )
+    ),
     *(
         Mutant(
             broken=broken,
