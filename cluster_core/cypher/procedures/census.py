@@ -49,6 +49,7 @@ Group = tuple[tuple[str, ...], ...]
 
 PAGE: Final = 200
 _ROWS_PER_WORK: Final = 40
+_PATTERNS: Final[dict[Of, str]] = {"nodes": "(e)", "edges": "()-[e]->()"}
 _RENAMED: Final = {"Integer": "Long", "Float": "Double", "Bytes": "ByteArray"}
 _STORED_TYPES: Final = {
     cls: _RENAMED.get(name, name)
@@ -129,6 +130,21 @@ class Census:
         if (view := self._view) is None:
             return await self.call.store.count(Search("nodes"))
         return view.count(_searched(view, "nodes"), ())
+
+    async def property_keys(self) -> set[str]:
+        """Return the keys of all elements. There is no catalog of them.
+
+        A statement can use the caches of all servers, but evaluates ``keys()`` row by row if some
+        are hidden. A tally hides them once for each distinct list.
+        """
+        keys: set[str] = set()
+        for of, pattern in _PATTERNS.items():
+            if (view := self._view) and view.policy is not None and view.generation.held is None:
+                keys.update((await self.tally(of, None)).first_types)
+            else:
+                statement = f"MATCH {pattern} UNWIND keys(e) AS key RETURN DISTINCT key"
+                keys.update(key for (key,) in await self.call.rows_of(statement))
+        return keys
 
     async def connections(self) -> Counter[Group] | None:
         """Count all relationships by their types and ends. Return None without the cache."""

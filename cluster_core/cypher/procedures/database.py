@@ -11,7 +11,7 @@ from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Rec
 from cluster_core.cypher.store import Of, Store
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["TABLE", "property_keys"]
+__all__ = ["TABLE"]
 
 
 async def _names(of: Of, call: Invocation) -> Records:
@@ -20,19 +20,9 @@ async def _names(of: Of, call: Invocation) -> Records:
     return [[name] for name in sorted({*in_use, *await call.store.indexed_names(of)})]
 
 
-async def property_keys(call: Invocation) -> set[str]:
-    """Return the keys of all elements. There is no catalog of them."""
-    return {
-        key
-        for pattern in ("(e)", "()-[e]->()")
-        for (key,) in await call.rows_of(
-            f"MATCH {pattern} UNWIND keys(e) AS key RETURN DISTINCT key"
-        )
-    }
-
-
 async def _property_keys(call: Invocation) -> Records:
-    return [[key] for key in sorted(await property_keys(call))]
+    async with census_of(call) as census:
+        return [[key] for key in sorted(await census.property_keys())]
 
 
 async def _components(store: Store) -> Records:

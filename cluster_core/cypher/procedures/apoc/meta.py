@@ -10,7 +10,6 @@ from cluster_core.cypher.functions.apoc.conversions import kind_name
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import option
 from cluster_core.cypher.procedures.census import STORED_KINDS, census_of, sampled
-from cluster_core.cypher.procedures.database import property_keys
 from cluster_core.cypher.procedures.schema import GRAPH, virtual_graph
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.procedures.survey import Degrees, Survey
@@ -194,7 +193,7 @@ async def _stats(call: Invocation) -> Records:
             await call.spend(10)
         for label in labels if known is None else ():
             await _count_patterns(call, label, patterns)
-        keys = await property_keys(call) if call.yielded & {"propertyKeyCount", "stats"} else ()
+        keys = await census.property_keys() if call.yielded & {"propertyKeyCount", "stats"} else ()
         counts = len(labels), len(types), len(keys), await census.node_count()
     stats: dict[str, Datum] = dict(zip(_COUNTS, (*counts, sum(types.values())), strict=True))
     stats |= {"labels": labels, "relTypes": dict(sorted(patterns.items()))}

@@ -7,6 +7,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.procedures import census
+from cluster_core.cypher.values import Element
 from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
 from tests.cluster_core.cypher.town import rows_of
@@ -112,6 +113,14 @@ async def test_rare_keys_and_connections_are_listed_unless_hidden(node, monkeypa
     await rows_of(node, "MATCH (p:P), (q:Q) WITH p, q LIMIT 1 CREATE (p)-[:M]->(q)")
     ((_, connections),) = await rows_of(node, f"CALL db.schema.visualization() {GRAPH_ROWS}")
     assert ["P", {"name": "M"}, "Q"] in connections
+
+
+async def test_a_restricted_user_lists_the_keys_again_without_decoding_elements(node, monkeypatch):
+    client = client_of(denying(("read", "nodes", "A", "mixed")))
+    for _ in range(2):
+        result = await node.execute_cypher("CALL db.propertyKeys()", client=client)
+        assert result.rows == [["bare"], ["i"], ["w"]]
+        monkeypatch.setattr(Element, "current_properties", None)
 
 
 async def test_a_transaction_sees_its_own_labels(node):
