@@ -34,13 +34,18 @@ class MismatchSuspicion:
         if has_result and not labels:  # other labels may well use the key in their own way
             return False
         kind, label = VERTEX if is_of_nodes else EDGE, labels[0] if labels else None
-        sample = self._sampler.latest(kind, label) or await self._sampler.of(kind, label)
+        is_paused = mismatch in self._pauses and now() < self._pauses[mismatch][0]
+        if (sample := self._sampler.latest(kind, label)) is None:
+            if is_paused:  # more labels are in use than the sampler keeps
+                return False
+            self.note_search(mismatch, is_found=False)
+            sample = await self._sampler.of(kind, label)
         if types := sample.types_of(key):
             if not types.isdisjoint(mismatch.types):
                 return True
             if has_result or sample.count > SCANNED_MAX:
                 return False
-        return mismatch not in self._pauses or now() >= self._pauses[mismatch][0]
+        return not is_paused
 
     def note_search(self, mismatch: Mismatch, *, is_found: bool) -> None:
         _, pause_s = self._pauses.pop(mismatch, (0, 0))

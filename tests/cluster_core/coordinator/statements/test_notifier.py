@@ -9,6 +9,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.coordinator.statements.execution import mismatch_suspicion, notifier
 from cluster_core.coordinator.statements.execution.notifier import Notifier
+from cluster_core.coordinator.statements.reads import statistics
 from cluster_core.errors import NoLeader
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
 from tests.cluster_core.single_node import single_node
@@ -265,3 +266,16 @@ async def test_ordinary_comparisons_are_rarely_searched_for(run, monkeypatch):
         for _ in range(3):
             await run("MATCH (p:Person {zip: $zip}) RETURN p", {"zip": zip_code})
         assert len(searched) == searches
+
+
+async def test_a_sample_that_was_evicted_is_not_drawn_for_each_statement(run, monkeypatch):
+    drawn, draw = [], statistics.Sampler._draw
+    await run("CREATE CONSTRAINT FOR (p:Person) REQUIRE p.zip IS UNIQUE")
+    await run("CREATE CONSTRAINT FOR (f:Firm) REQUIRE f.age IS UNIQUE")
+    monkeypatch.setattr(statistics.Sampler, "_draw", lambda *it: drawn.append(it[2]) or draw(*it))
+    monkeypatch.setattr(statistics, "SAMPLES_MAX", 1)
+    monkeypatch.setattr(mismatch_suspicion, "PAUSE_S", (3_600, 3_600))
+    for _ in range(3):
+        await run("MATCH (p:Person {zip: 75001}) RETURN p")
+        await run("MATCH (f:Firm {age: 3}) RETURN f")
+    assert [label for label in drawn if label] == ["Person", "Firm"]
