@@ -3,11 +3,13 @@
 These libraries are not imported here, because a caller with such a value has imported them.
 """
 
+import re
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
+from datetime import datetime
 from decimal import Decimal
 from itertools import chain
 from math import isnan, nan
@@ -16,13 +18,22 @@ from typing import Any, Final, Self
 from uuid import UUID
 
 from kotoba_client.extras import require
-from kotoba_client.foreign_types import from_driver_time, from_tuples, is_instance
+from kotoba_client.foreign_types import (
+    VENDOR,
+    fixed_offset,
+    from_driver_time,
+    from_opaque,
+    from_tuples,
+    is_instance,
+)
 from kotoba_client.temporal import Native, Temporal
 
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _ABSENT: Final = object()
+_MISREAD_BY_ARROW: Final = re.compile(r"\[ns|tz=(UTC|Etc/GMT)|arrow\.opaque")
+"""Finds, at any depth of a type's description, the types that ``to_pylist`` would change."""
 _NANOSECONDS: Final = {
     "W": 7 * 86_400 * 10**9,
     "D": 86_400 * 10**9,
@@ -256,8 +267,8 @@ def _column(column: Any) -> list[Any]:
     elif is_instance(getattr(column, "dtype", None), "pandas", "ArrowDtype"):
         column = getattr(column, "array", column).__arrow_array__()
     if is_instance(column, "pyarrow", "Array", "ChunkedArray"):
-        has_nanoseconds = "[ns" in str(column.type)  # at any depth
-        column = map(_from_arrow_scalar, column) if has_nanoseconds else column.to_pylist()
+        is_misread = _MISREAD_BY_ARROW.search(str(column.type))
+        column = map(_from_arrow_scalar, column) if is_misread else column.to_pylist()
     elif not isinstance(column, list):
         return list(map(_pandas_cell, column.tolist()))
     return list(map(_cell, column))
@@ -297,12 +308,14 @@ def _from_polars(series: Any) -> Any:
     attaches Python's, which moves the instant wherever the two differ.
     """
     described = str(series.dtype)
-    if "'ns'" in described or "Time" in described:
+    if "'ns'" in described or "Time" in described or "arrow.opaque" in described:
         return series.to_arrow()
     if name := getattr(series.dtype, "time_zone", None):  # spares pyarrow
         from zoneinfo import ZoneInfo  # imported lazily to keep CLI startup fast
 
-        zone, instants = ZoneInfo(name), series.dt.convert_time_zone("UTC").to_list()
+        offset = fixed_offset(name)
+        zone = datetime.strptime(offset, "%z").tzinfo if offset else ZoneInfo(name)
+        instants = series.dt.convert_time_zone("UTC").to_list()
         return [instant and instant.astimezone(zone) for instant in instants]
     return series.to_arrow() if "time_zone='" in described else series.to_list()
 
@@ -345,7 +358,7 @@ def _clock_unit(unit: str) -> str:
 
 
 def _from_arrow_scalar(scalar: Any) -> Any:
-    """Like ``as_py``, which drops or refuses nanoseconds."""
+    """Like ``as_py``, which drops or refuses nanoseconds, and takes some offsets for zones."""
     pa = sys.modules["pyarrow"]
     if not scalar.is_valid:
         return None
@@ -355,6 +368,10 @@ def _from_arrow_scalar(scalar: Any) -> Any:
         return list(map(_from_arrow_scalar, scalar.values))
     if isinstance(scalar, pa.StructScalar):
         return {name: _from_arrow_scalar(field) for name, field in scalar.items()}
+    if getattr(scalar.type, "vendor_name", None) == VENDOR:
+        return from_opaque(scalar.type.type_name, scalar.value.as_py())
+    if isinstance(scalar, pa.TimestampScalar) and (offset := fixed_offset(scalar.type.tz or "")):
+        scalar = pa.scalar(scalar.value, pa.timestamp(scalar.type.unit, offset))
     if getattr(scalar.type, "unit", None) != "ns":
         return from_tuples(scalar.as_py())
     if isinstance(scalar, pa.DurationScalar):

@@ -34,7 +34,7 @@ from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
 from kotoba_client.values import Link
 
-__all__ = ["STRUCT_FIELDS_MAX", "arrow_array", "arrow_table", "text_of"]
+__all__ = ["STRUCT_FIELDS_MAX", "arrow_array", "text_of"]
 
 STRUCT_FIELDS_MAX: Final = 1_000
 """Maps with more distinct keys become JSON text, because a struct stores each key in each row."""
@@ -52,12 +52,6 @@ _FIELDS: Final[Mapping[type, tuple[str, ...]]] = {
     Edge: ("cid", "label", "source_cid", "target_cid", "properties"),
     Path: ("nodes", "edges"),
 }
-
-
-def arrow_table(columns: Mapping[str, Sequence[Any]]) -> Any:
-    """Return a ``pyarrow.Table`` of decoded Cypher values, given by column."""
-    pa = require("pyarrow", "arrow")
-    return pa.table({name: arrow_array(values) for name, values in columns.items()})
 
 
 def arrow_array(values: Sequence[Any]) -> Any:

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
-from kotoba_client.arrow import arrow_table
 from kotoba_client.column_types import column_type
+from kotoba_client.exact_arrow import ARROW_OFFSETS, POLARS_OFFSETS, exact_table
 from kotoba_client.extras import require
 from kotoba_client.models import Edge, Node, SearchHit, TraversedEdge, TraversedNode
 from kotoba_client.networkx_graphs import networkx_graph
@@ -45,23 +45,27 @@ class Convertible:
     def _values(self) -> Iterable[Any]:
         raise NotImplementedError
 
+    def _laid_out(self, expand: bool) -> Columns:
+        return _expanded(self._columns()) if expand else self._columns()
+
     def to_pandas(self, expand: bool = False) -> Any:
         """Return a ``pandas.DataFrame``. Values that no dtype holds exactly stay objects."""
-        return pandas_frame(_expanded(self._columns()) if expand else self._columns())
+        return pandas_frame(self._laid_out(expand))
 
     to_df = to_pandas
 
     def to_arrow(self, expand: bool = False) -> Any:
-        """Return a ``pyarrow.Table``. :mod:`kotoba_client.arrow` lists the types."""
-        return arrow_table(_expanded(self._columns()) if expand else self._columns())
+        """Return a ``pyarrow.Table``. :mod:`kotoba_client.exact_arrow` describes the types."""
+        return exact_table(self._laid_out(expand), ARROW_OFFSETS)
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> Any:
         """Implement the Arrow PyCapsule interface, as for ``polars.DataFrame(result)``."""
-        return self.to_arrow().__arrow_c_stream__(requested_schema)
+        return exact_table(self._columns(), POLARS_OFFSETS).__arrow_c_stream__(requested_schema)
 
     def to_polars(self, expand: bool = False) -> Any:
         """Return a ``polars.DataFrame`` with the types of :meth:`to_arrow`."""
-        return require("polars", "polars").from_arrow(self.to_arrow(expand))
+        polars = require("polars", "polars")
+        return polars.from_arrow(exact_table(self._laid_out(expand), POLARS_OFFSETS))
 
     def to_networkx(self, key: str | None = None, *, flat: bool = False) -> Any:
         """Return a ``networkx.MultiDiGraph`` of all nodes, edges and paths in the result.

@@ -1,23 +1,50 @@
-"""Conversion of Arrow's intervals, and of the temporal values and points of Neo4j's driver.
+"""Conversion of Arrow's own types, and of the temporal values and points of Neo4j's driver.
 
 Intervals, durations and points are tuples there, which an encoder would take for lists of numbers.
 These libraries are not imported here, because a caller with such a value has imported them.
 """
 
+import json
+import re
 import sys
 from operator import is_
-from typing import Any
+from typing import Any, Final
 
+from kotoba_client.decoding import Link, value_from_json
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
 
-__all__ = ["from_driver_time", "from_tuples", "is_instance"]
+__all__ = [
+    "VENDOR",
+    "fixed_offset",
+    "from_driver_time",
+    "from_opaque",
+    "from_tuples",
+    "is_instance",
+]
+
+VENDOR: Final = "kotoba"
+"""The ``vendor_name`` of the opaque Arrow types that hold property values as text."""
 
 
 def is_instance(value: object, module: str, *classes: str) -> bool:
     """Like ``isinstance``, for the classes of a module that may not be loaded."""
     library = sys.modules.get(module)
     return any(isinstance(value, getattr(library, name, ())) for name in classes)
+
+
+def fixed_offset(zone: str) -> str | None:
+    """Return the offset that a zone of Arrow or polars stands for: ``Etc/GMT-2`` is +02:00."""
+    if hours := re.fullmatch(r"Etc/GMT([+-]\d+)", zone):
+        return f"{-int(hours[1]):+03}:00"
+    return "+00:00" if zone == "UTC" else None
+
+
+def from_opaque(type_name: Any, text: str) -> Any:
+    """Return the value that a text of an opaque type of :data:`VENDOR` stands for."""
+    if type_name == "json":
+        return value_from_json(json.loads(text))
+    return Link(text) if type_name == "link" else Temporal(type_name, text)
 
 
 def from_tuples(value: Any) -> Any:

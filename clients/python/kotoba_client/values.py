@@ -9,7 +9,7 @@ import datetime
 import decimal
 import json
 import uuid
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from collections.abc import Mapping, Sequence, Set
 from itertools import chain
 from math import isfinite
@@ -18,8 +18,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from kotoba_client.array_values import is_float_array, to_python
+from kotoba_client.decoding import Link, value_from_json
 from kotoba_client.spatial import Point
-from kotoba_client.temporal import KINDS, Native, Temporal
+from kotoba_client.temporal import Native, Temporal
 
 __all__ = [
     "Link",
@@ -30,12 +31,6 @@ __all__ = [
     "unsupported",
     "value_from_json",
 ]
-
-
-class Link(msgspec.Struct, frozen=True):
-    """A link to any CID, including one from another system."""
-
-    cid: str = msgspec.field(name="/")
 
 
 Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native | Point | None
@@ -98,25 +93,6 @@ def properties_from_json(properties: dict[str, Any]) -> dict[str, Any]:
         if isinstance(value, dict | list):
             properties[name] = value_from_json(value)
     return properties
-
-
-def value_from_json(value: Any) -> Any:
-    if isinstance(value, list):
-        if {dict, list}.isdisjoint(map(type, value)):
-            return value
-        return [value_from_json(item) for item in value]
-    match value:
-        case {"/": str(cid)}:
-            return Link(cid)
-        case {"/": {"bytes": str(text)}}:
-            return b64decode(text + "=" * (-len(text) % 4))
-        case {"/": {"float": str(name)}}:
-            return float(name)
-        case {"/": {"point": dict(fields)}}:
-            return Point(**fields)
-        case {"/": dict(inner)} if len(inner) == 1 and next(iter(inner)) in KINDS:
-            return Temporal(*next(iter(inner.items())))
-    return value
 
 
 def _plain(value: object) -> object:

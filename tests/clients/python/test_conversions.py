@@ -77,6 +77,10 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
     assert np.array([ANN, BOB]).tolist() == [ANN, BOB]
 
 
+def opaque(type_name: str) -> str:
+    return str(pa.opaque(pa.string(), type_name, "kotoba"))
+
+
 @pytest.mark.parametrize(
     ("values", "arrow", "dtype"),
     [
@@ -84,38 +88,42 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
         ([True], "bool", "boolean"),
         ([2.5], "double", "float64"),
         ([1, 2.5, 2**60], "double", "object"),
-        ([BIG, 2.5], "string", "object"),
-        ([True, 1], "string", "object"),
+        ([BIG, 2.5], opaque("json"), "object"),
+        ([True, 1], opaque("json"), "object"),
         (["a"], "string", "str"),
         ([b"a"], "binary", "object"),
-        ([Link("bafy")], "string", "object"),
+        ([Link("bafy")], opaque("link"), "object"),
         ([], "null", "object"),
         ([[1], [], [None]], "list<item: int64>", "object"),
         ([{"a": 1}, {"b": [0.5]}], "struct<a: int64, b: list<item: double>>", "object"),
         ([{}], "string", "object"),
         ([Point(1, 2, 3)], "struct<srid: int64, x: double, y: double, z: double>", "object"),
         ([Temporal("date", "0001-01-01")], "date32[day]", "object"),
-        ([Temporal("date", "+10000-01-01")], "string", "object"),
+        ([Temporal("date", "+10000-01-01")], opaque("date"), "object"),
         ([Temporal("localtime", "12:30")], "time64[us]", "object"),
-        ([Temporal("time", "12:30Z")], "string", "object"),
+        ([Temporal("time", "12:30Z")], opaque("time"), "object"),
         ([Temporal("localdatetime", "9999-12-31T00:00")], "timestamp[us]", "datetime64[us]"),
-        ([Temporal("localdatetime", "9999-12-31T00:00:00.000000001")], "string", "object"),
+        (
+            [Temporal("localdatetime", "9999-12-31T00:00:00.000000001")],
+            opaque("localdatetime"),
+            "object",
+        ),
         ([BERLIN], "timestamp[ns, tz=Europe/Berlin]", "datetime64[ns, Europe/Berlin]"),
         (
             [BERLIN, Temporal("datetime", "2020-01-01T00:00+05:30")],
-            "timestamp[ns, tz=UTC]",
+            opaque("datetime"),
             "object",
         ),
         (
             [Temporal("datetime", "2020-01-01T00:00+05:30")],
-            "timestamp[us, tz=UTC]",
+            "timestamp[us, tz=+05:30]",
             "datetime64[us, UTC+05:30]",
         ),
-        ([BERLIN, Temporal("date", "2020-01-01")], "string", "object"),
+        ([BERLIN, Temporal("date", "2020-01-01")], opaque("json"), "object"),
         ([Temporal("duration", "P1DT0.5S")], "duration[us]", "timedelta64[us]"),
-        ([Temporal("duration", "P1DT-0.5S")], "duration[us]", "object"),
-        ([Temporal("duration", "PT24H")], "duration[us]", "object"),
-        ([Temporal("duration", "P1M")], "string", "object"),
+        ([Temporal("duration", "P1DT-0.5S")], opaque("duration"), "object"),
+        ([Temporal("duration", "PT24H")], opaque("duration"), "object"),
+        ([Temporal("duration", "P1M")], opaque("duration"), "object"),
     ],
 )
 def test_a_column_gets_the_type_that_holds_its_values(values, arrow, dtype) -> None:

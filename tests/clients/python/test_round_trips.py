@@ -1,4 +1,4 @@
-"""Tests that a frame from ``to_pandas`` gives the values that it shows, changed or not."""
+"""Tests that a frame or table of a result gives the values that it shows, changed or not."""
 
 import json
 import pickle
@@ -6,10 +6,13 @@ from itertools import combinations_with_replacement
 from math import nan
 
 import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from cluster_core.graph.model import values
-from kotoba_client import Point, Temporal
+from kotoba_client import Link, Point, Temporal
 from kotoba_client.array_values import Frame
 from kotoba_client.values import to_json, value_from_json
 from tests.clients.python.test_conversions import table
@@ -24,7 +27,7 @@ TEXTS = {
         *("2020-01-01T10:00:00.000000001+02:00", "1800-01-01T00:00[Europe/Berlin]"),
         *("2021-10-31T02:30+01:00[Europe/Berlin]", "2021-10-31T02:30+02:00[Europe/Berlin]"),
         *("2050-07-01T00:00[America/Vancouver]", "0001-01-01T00:00+02:00"),
-        "9999-12-31T23:00-05:00",
+        *("9999-12-31T23:00-05:00", "2020-01-01T10:00+05:30", "2020-01-01T10:00[Etc/GMT-2]"),
     ],
     "duration": [
         *("P1D", "PT24H", "PT-36H", "P1DT-1S", "P-1DT-1H", "PT-0.000000001S", "P1M", "PT0S"),
@@ -51,6 +54,59 @@ def loaded(frame):
 def test_an_untouched_column_of_any_two_values_is_unchanged() -> None:
     for pair in combinations_with_replacement(VALUES, 2):
         assert loaded(table(v=[*pair, None]).to_pandas()) == repr([*pair, None])
+
+
+ARROW_VALUES = [*(v for v in VALUES if type(v) is not Point), Link("bafkqaaa")]
+CONVERSIONS = {
+    "arrow": lambda result: result.to_arrow(),
+    "polars": lambda result: result.to_polars(),
+    "stream": pl.DataFrame,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize("convert", CONVERSIONS.values(), ids=CONVERSIONS)
+def test_an_untouched_arrow_column_of_any_two_values_is_unchanged(convert) -> None:
+    for pair in combinations_with_replacement(ARROW_VALUES, 2):
+        if 7 in pair and set(map(type, pair)) == {int, float} and 2**53 + 1 not in pair:
+            continue  # the next test
+        for column in ([*pair, None], [[pair[0]], [], [pair[1]], None]):
+            if [[7]] not in column:  # no property
+                assert loaded(convert(table(v=column))) == repr(column)
+
+
+def test_integers_among_floats_are_equal_floats_in_arrow() -> None:
+    assert loaded(table(v=[7, 2.5]).to_arrow()) == "[7.0, 2.5]"
+
+
+@pytest.mark.parametrize(
+    ("texts", "zone", "polars_zone"),
+    [
+        (["2020-01-01T08:00Z"], "UTC", "UTC"),
+        (["2020-01-01T08:00-05:00"], "-05:00", "Etc/GMT+5"),
+        (["2020-01-01T08:00+05:30"], "+05:30", None),
+        (["2020-01-01T08:00+01:00[Europe/Berlin]"], "Europe/Berlin", "Europe/Berlin"),
+        (["2020-01-01T08:00+01:00", "2020-07-01T08:00+02:00"], None, None),
+    ],
+)
+def test_datetimes_are_timestamps_if_a_type_has_their_zone(texts, zone, polars_zone) -> None:
+    result = table(v=[Temporal("datetime", text) for text in texts])
+    opaque = pa.opaque(pa.string(), "datetime", "kotoba")
+    assert result.to_arrow()["v"].type == (pa.timestamp("us", zone) if zone else opaque)
+    column = result.to_polars()["v"]
+    if polars_zone:
+        assert column.dtype == pl.Datetime("us", polars_zone)
+    else:
+        assert column.ext.storage().to_list() == texts
+
+
+def test_opaque_columns_survive_parquet(tmp_path) -> None:
+    for column in ([7, "7", Point(1, 2)], [stored(Temporal("duration", "PT36H")), None]):
+        pq.write_table(table(v=column).to_arrow(), tmp_path / "arrow")
+        table(v=column).to_polars().write_parquet(tmp_path / "polars")
+        assert loaded(pq.read_table(tmp_path / "arrow")) == repr(column)
+        assert loaded(pl.read_parquet(tmp_path / "polars")) == repr(column)
 
 
 @pytest.mark.parametrize(
