@@ -8,6 +8,7 @@ from numbers import Integral
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from kotoba_client.array_values import Frame
+from kotoba_client.conversions import without_metadata
 from kotoba_client.routing import is_cid
 from kotoba_client.row_batches import NodeKey, require_columns
 from kotoba_client.values import to_json, value_from_json
@@ -92,7 +93,7 @@ def _frame(name: Hashable, data: Any, *columns: str) -> Frame:
     except (TypeError, ValueError) as error:
         error.args = (f"{name!r}: {error}",)
         raise
-    return frame
+    return without_metadata(frame, columns)
 
 
 def is_networkx(value: object) -> bool:

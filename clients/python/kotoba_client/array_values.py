@@ -6,10 +6,10 @@ These libraries are not imported here, because a caller with such a value has im
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
-from datetime import datetime
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from itertools import chain
 from math import isnan, nan
@@ -17,6 +17,7 @@ from types import NoneType
 from typing import Any, Final, Self
 from uuid import UUID
 
+from kotoba_client.decoding import Link
 from kotoba_client.extras import require
 from kotoba_client.foreign_types import (
     VENDOR,
@@ -26,11 +27,13 @@ from kotoba_client.foreign_types import (
     from_tuples,
     is_instance,
 )
+from kotoba_client.spatial import Point
 from kotoba_client.temporal import Native, Temporal
 
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
+_STORABLE: Final = (*_PLAIN, float, bytes, date, time, timedelta, Temporal, Point, Link)
 _ABSENT: Final = object()
 _MISREAD_BY_ARROW: Final = re.compile(r"\[ns|tz=(UTC|Etc/GMT)|arrow\.opaque")
 """Finds, at any depth of a type's description, the types that ``to_pylist`` would change."""
@@ -163,6 +166,14 @@ class Frame:
         part._length = len(positions)
         return part
 
+    def without(self, names: Container[str]) -> Frame:
+        """Return the other columns."""
+        part = copy(self)
+        part.names = [name for name in self.names if name not in names]
+        part._columns = {name: self._columns[name] for name in part.names}
+        part._absent = {name: flags for name, flags in self._absent.items() if name not in names}
+        return part
+
     def column(self, name: str) -> list[Any]:
         return self._slice(name, 0, self._length)
 
@@ -202,16 +213,25 @@ def _index_columns(frame: Any) -> Iterator[tuple[Any, Any]]:
             free = "index" if index.nlevels == 1 else f"level_{number}"
             while free in frame or free in index.names:
                 free += "_"
-            yield free, _with_ranges_as_text(level).array
+            yield free, _with_objects_as_text(level)
         elif name is not None and name not in frame:
             yield name, level.array
 
 
-def _with_ranges_as_text(level: Any) -> Any:
-    """No property type holds a period or an interval, so use their text, such as ``2020Q1``."""
-    if getattr(level, "categories", level).inferred_type in ("period", "interval"):
-        return level.map(str, na_action="ignore")
-    return level
+def _with_objects_as_text(level: Any) -> Any:
+    """Replace the labels that no property can hold by their text, such as a period's ``2020Q1``."""
+    if level.dtype.kind != "O":
+        return level.array
+    if (categories := getattr(level, "categories", None)) is not None:
+        labels = [*_column(_with_objects_as_text(categories)), None]  # the code of a gap is -1
+        return [labels[code] for code in level.codes]
+    cells = zip(level, _column(level.array), strict=True)
+    return [cell if _is_storable(cell) else str(label) for label, cell in cells]
+
+
+def _is_storable(cell: Any) -> bool:
+    items = cell if isinstance(cell, list | tuple) else [cell]
+    return all(isinstance(to_python(item), _STORABLE) for item in items)
 
 
 def _collected(data: Any) -> Any:

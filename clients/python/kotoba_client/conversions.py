@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
+from kotoba_client.array_values import Frame
 from kotoba_client.column_types import column_type
 from kotoba_client.exact_arrow import ARROW_OFFSETS, POLARS_OFFSETS, exact_table
 from kotoba_client.extras import require
@@ -13,7 +14,7 @@ from kotoba_client.pandas_frames import pandas_frame
 from kotoba_client.paths import Path
 from kotoba_client.previews import ROWS_MAX, Chain, Element, Preview
 
-__all__ = ["Columns", "Convertible", "RowList", "notation"]
+__all__ = ["Columns", "Convertible", "RowList", "notation", "without_metadata"]
 
 
 Columns: TypeAlias = dict[str, list[Any]]
@@ -118,6 +119,35 @@ def notation(value: Any) -> Any:
         return value
     hops = zip(value.edges, value.nodes[1:], strict=True)
     return Chain(value.nodes[0], ((edge, edge.target_cid == node.cid, node) for edge, node in hops))
+
+
+def without_metadata(frame: Frame, used: Iterable[str]) -> Frame:
+    """Drop the columns of a :class:`RowList` that are no properties, except the ``used`` ones.
+
+    They are recognised as a set: ``_cid`` with ``_labels`` or ``_label``, and the fields of a
+    wrapper directly after those.
+    """
+    metadata = set[str]()
+    for fields in _METADATA.values():
+        own = [_metadata_name(field, frame.names) for field in fields]
+        if own[0] in frame.names and own[1] in frame.names:
+            metadata.update(name for name in own if name in frame.names)
+    if not metadata:
+        return frame
+    following = frame.names[max(map(frame.names.index, metadata)) + 1 :]
+    for _, _, fields in _WRAPPERS.values():
+        own = [_metadata_name(field, frame.names) for field in fields]
+        if following[: len(own)] == own:
+            metadata.update(own)
+    return frame.without(metadata.difference(used))
+
+
+def _metadata_name(field: str, names: Sequence[str]) -> str:
+    """Undo :func:`_unused`: a shorter one of these names is a property."""
+    name = f"_{field}"
+    while name in names and f"{name}_" in names:
+        name += "_"
+    return name
 
 
 def _entity_columns(entities: Sequence[Any], default: type, extra: Columns) -> Columns:

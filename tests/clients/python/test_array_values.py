@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from pathlib import PurePosixPath
 from uuid import UUID
 from zoneinfo import available_timezones
 
@@ -213,9 +214,11 @@ def test_an_unnamed_index_is_a_column_unless_it_holds_integers() -> None:
         (pd.PeriodIndex(["2020Q1", None], freq="Q"), ["2020Q1", None]),
         (pd.interval_range(0, 2), ["(0, 1]", "(1, 2]"]),
         (pd.CategoricalIndex(pd.cut([1, 9], [0, 5])), ["(0, 5]", None]),
+        (pd.Index([PurePosixPath("a/b"), None]), ["a/b", None]),
+        (pd.Index([frozenset([1j]), 7]), ["frozenset({1j})", 7]),
     ],
 )
-def test_an_unnamed_index_of_periods_or_intervals_is_text(index, texts) -> None:
+def test_an_unnamed_index_of_objects_that_no_property_holds_is_text(index, texts) -> None:
     rows = as_parameter(pd.DataFrame({"n": [1, 2]}, index=index))
     assert rows == [{"index": texts[0], "n": 1}, {"index": texts[1], "n": 2}]
 

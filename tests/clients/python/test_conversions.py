@@ -26,6 +26,8 @@ from kotoba_client import (
     Temporal,
     TraversedNode,
 )
+from kotoba_client.array_values import Frame
+from kotoba_client.conversions import without_metadata
 
 TIMES = {"version": "v", "created_at": "1.00000", "updated_at": "1.00000"}
 ANN = Node(cid="a", labels=["Person"], properties={"name": "Ann", "age": 31}, **TIMES)
@@ -75,6 +77,20 @@ def test_nodes_and_edges_are_hashable_and_give_their_properties_by_key() -> None
     assert dict(ANN) == ANN.properties
     assert BARE
     assert np.array([ANN, BOB]).tolist() == [ANN, BOB]
+
+
+@pytest.mark.parametrize(
+    ("names", "kept"),
+    [
+        ("_cid _labels _depth _via a", "a"),
+        ("_cid _labels _score a _depth", "a _depth"),
+        ("_cid_ _labels_ _cid _labels", "_cid _labels"),
+        ("_cid _score a", "_cid _score a"),
+    ],
+)
+def test_only_the_columns_that_describe_elements_are_left_out_of_a_load(names, kept) -> None:
+    frame = Frame([dict.fromkeys(names.split(), 1)])
+    assert list(without_metadata(frame, ()).columns(0, 1)) == kept.split()
 
 
 def opaque(type_name: str) -> str:

@@ -197,11 +197,20 @@ class TestRoundTrips:
             db.load_nodes(frame, "Day", key="day")
         assert caught[0].filename == __file__
 
-    def test_a_load_warns_of_the_columns_that_describe_nodes(self, db) -> None:
+    def test_a_load_leaves_out_the_columns_that_describe_nodes(self, db) -> None:
         db.load_nodes([{"id": 1}], "Described", key="id")
         frame = db.find_nodes("Described").to_pandas()
-        with pytest.warns(UserWarning, match="'_cid' and '_labels'.*stored as properties"):
-            assert db.load_nodes(frame, "Described", key="id").updated == 1
+        assert db.load_nodes(frame, "Described", key="id").updated == 1
+        (node,) = db.find_nodes("Described")
+        assert node.properties == {"id": 1}
+        db.load_nodes(frame, "Copied", key="_cid")
+        assert db.find_nodes("Copied")[0].properties == {"id": 1, "_cid": node.cid}
+
+    def test_a_load_leaves_out_the_columns_that_describe_edges(self, db) -> None:
+        db.cypher("CREATE ()-[:DESCRIBED {w: 1}]->()")
+        frame = db.find_edges("DESCRIBED").to_polars()
+        db.load_edges(frame, "DESCRIBED", source="_source_cid", target="_target_cid", upsert=True)
+        assert [edge.properties for edge in db.find_edges("DESCRIBED")] == [{"w": 1}]
 
     @pytest.mark.parametrize("kind", [pd.DataFrame, pl.from_pandas])
     def test_an_upsert_warns_once_it_replaces_a_date(self, db, kind) -> None:

@@ -1,6 +1,5 @@
 """The public client, composed of its parts, and the loads of data frames that use several."""
 
-import warnings
 from collections.abc import Sequence
 from typing import Any
 
@@ -12,6 +11,7 @@ from kotoba_client._async.replaced_dates import warn_of_replaced_dates
 from kotoba_client._async.statements import AsyncStatements
 from kotoba_client._async.writes import AsyncWrites
 from kotoba_client.array_values import Frame
+from kotoba_client.conversions import without_metadata
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
 from kotoba_client.progress import Progress, reporting
@@ -58,12 +58,7 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         require_columns(frame, key)
         if key and not labels:
             raise ValueError("a key identifies a node within a label, so give a label")
-        if {"_cid", "_labels"} <= set(frame.names) and "_cid" not in key:
-            warnings.warn(
-                "the columns '_cid' and '_labels' describe the nodes of a result, but are stored "
-                "as properties. To load the properties alone, drop these columns",
-                stacklevel=2,
-            )
+        frame = without_metadata(frame, key)
         if key:
             await ensure_unique_index(self, labels[0], key, self._timeout_s)
             await warn_of_replaced_dates(self, frame, labels[0], key)
@@ -98,6 +93,7 @@ class AsyncClient(AsyncStatements, AsyncReads, AsyncWrites, AsyncAdministration)
         """
         frame, key = Frame(data), listed(key)
         require_columns(frame, [source, target, *key])
+        frame = without_metadata(frame, [source, target, *key])
         columns = [(source, _node_key(source_key)), (target, _node_key(target_key or source_key))]
         ends = await find_ends(self.using(consistency="strong"), frame, columns)
         if upsert or key:

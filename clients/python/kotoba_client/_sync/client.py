@@ -2,7 +2,6 @@
 
 """The public client, composed of its parts, and the loads of data frames that use several."""
 
-import warnings
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,6 +13,7 @@ from kotoba_client._sync.replaced_dates import warn_of_replaced_dates
 from kotoba_client._sync.statements import Statements
 from kotoba_client._sync.writes import Writes
 from kotoba_client.array_values import Frame
+from kotoba_client.conversions import without_metadata
 from kotoba_client.load_results import LoadResult
 from kotoba_client.operations import Labels
 from kotoba_client.progress import Progress, reporting
@@ -60,12 +60,7 @@ class Client(Statements, Reads, Writes, Administration):
         require_columns(frame, key)
         if key and not labels:
             raise ValueError("a key identifies a node within a label, so give a label")
-        if {"_cid", "_labels"} <= set(frame.names) and "_cid" not in key:
-            warnings.warn(
-                "the columns '_cid' and '_labels' describe the nodes of a result, but are stored "
-                "as properties. To load the properties alone, drop these columns",
-                stacklevel=2,
-            )
+        frame = without_metadata(frame, key)
         if key:
             ensure_unique_index(self, labels[0], key, self._timeout_s)
             warn_of_replaced_dates(self, frame, labels[0], key)
@@ -100,6 +95,7 @@ class Client(Statements, Reads, Writes, Administration):
         """
         frame, key = Frame(data), listed(key)
         require_columns(frame, [source, target, *key])
+        frame = without_metadata(frame, [source, target, *key])
         columns = [(source, _node_key(source_key)), (target, _node_key(target_key or source_key))]
         ends = find_ends(self.using(consistency="strong"), frame, columns)
         if upsert or key:
