@@ -37,6 +37,10 @@ class Clock(Protocol):
         """Monotonic seconds with microsecond resolution, for measuring durations."""
         ...
 
+    def uptime_s(self) -> float:
+        """Monotonic seconds that, unlike :meth:`steady_s`, go on while the machine sleeps."""
+        ...
+
 
 class Random(Protocol):
     """The part of :class:`random.Random` that the database uses."""

@@ -15,9 +15,9 @@ its wall clock only while it is at most ``clock_offset_ms_max`` ahead of its pee
   still follows the others. If two clocks disagree, the later one wins in the first round and the
   earlier one afterwards: a starting server must follow the cluster it finds, while a running one
   knows better. Before the first round, the local clock is used.
-- Between rounds, the trusted reading advances with the monotonic clock, so a wall clock that jumps
-  ahead is never followed. A single server has nobody to ask, and reads its wall clock directly:
-  the monotonic clock stands still while a machine sleeps.
+- Between rounds, the trusted reading advances with a monotonic clock that counts suspends, so a
+  wall clock that jumps ahead is never followed, and a machine that wakes knows the time. A single
+  server has nobody to ask, and reads its wall clock directly.
 
 A server whose clock is too far ahead transfers its leaderships away, receives no new ones, and
 reports itself not ready. It still votes and replicates, because a majority may need it. Its
@@ -72,10 +72,10 @@ _decode_response = msgspec.msgpack.Decoder(_ClockResponse).decode
 
 
 class Reading(NamedTuple):
-    """The wall clock and the monotonic clock, read together."""
+    """The wall clock and the monotonic clock that counts suspends, read together."""
 
     wall_ms: int
-    steady_s: float
+    uptime_s: float
 
 
 class VerifiedWallClock:
@@ -87,13 +87,14 @@ class VerifiedWallClock:
     def __init__(self, wall: Clock) -> None:
         self._wall = wall
         self.steady_s = wall.steady_s
+        self.uptime_s = wall.uptime_s
         self._believed: Reading | None = None
         self.is_alone = False
         """True while no other server's clock counts, so that every reading is trusted."""
 
     def read(self) -> Reading:
         """Read the raw clocks, trusted or not."""
-        return Reading(self._wall.wall_ms(), self.steady_s())
+        return Reading(self._wall.wall_ms(), self.uptime_s())
 
     @property
     def is_trusted(self) -> bool:
@@ -108,7 +109,7 @@ class VerifiedWallClock:
             return self._wall.wall_ms()
         if self._believed is None:
             return 0
-        return int(self._believed.wall_ms + (self.steady_s() - self._believed.steady_s) * 1000)
+        return int(self._believed.wall_ms + (self.uptime_s() - self._believed.uptime_s) * 1000)
 
 
 class ClockSkewMonitor:
@@ -216,10 +217,10 @@ class ClockSkewMonitor:
         judges = self._judges()
         self._wall.is_alone = set(judges) == {self._rpc.node_id}
         heard = len(offsets) + (self._rpc.node_id in judges)
-        if 2 * heard <= len(judges) or reading.steady_s < self._judged:
+        if 2 * heard <= len(judges) or reading.uptime_s < self._judged:
             return
         self._vouch(reading.wall_ms, sorted([0, *offsets]))
-        self._judged = reading.steady_s
+        self._judged = reading.uptime_s
         ahead_ms = sorted(offsets)[(len(offsets) - 1) // 2] if offsets else 0
         self.measured_ms = ahead_ms
         if ahead_ms > self._offset_ms_max:

@@ -1,12 +1,17 @@
 """Default ports of a standalone server: the system clock, and no network."""
 
+import sys
 import time
+from typing import Final
 
 from cluster_core.common.ports import Hello, Peer, Receiver
 from cluster_core.common.types import NodeId
 from cluster_core.errors import Unreachable
 
 __all__ = ["NoOtherCluster", "NoTransport", "SystemClock"]
+
+_COUNTS_SUSPENDS: Final = time.CLOCK_BOOTTIME if sys.platform == "linux" else time.CLOCK_MONOTONIC
+"""On macOS, ``CLOCK_MONOTONIC`` goes on during sleep, and ``time.monotonic`` does not."""
 
 
 class SystemClock:
@@ -16,6 +21,9 @@ class SystemClock:
         return time.time_ns() // 1_000_000
 
     steady_s = staticmethod(time.monotonic)  # every statement calls it several times
+
+    def uptime_s(self) -> float:
+        return time.clock_gettime(_COUNTS_SUSPENDS)
 
 
 class NoTransport:

@@ -93,6 +93,8 @@ class _Clock:
     def steady_s(self) -> float:
         return time.monotonic()
 
+    uptime_s = steady_s
+
 
 @asynccontextmanager
 async def opened(folder: Path, later_ms: int = 60_000) -> AsyncIterator[KotobaCluster]:

@@ -44,6 +44,8 @@ class Clock:
     def steady_s(self):
         return time.monotonic()
 
+    uptime_s = steady_s
+
 
 @asynccontextmanager
 async def opened(folder, later_ms=60_000):

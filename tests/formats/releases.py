@@ -70,6 +70,8 @@ class ClockFrom:
     def steady_s(self) -> float:
         return time.monotonic()
 
+    uptime_s = steady_s
+
 
 def is_at_least(release: str, first: str) -> bool:
     order = [*RELEASES, VERSION]

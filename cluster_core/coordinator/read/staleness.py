@@ -122,7 +122,7 @@ class StalenessBound:
 
     def _note(self, new: _Bound) -> None:
         known = self._known
-        if known and new.asked.steady_s <= known[-1].asked.steady_s:
+        if known and new.asked.uptime_s <= known[-1].asked.uptime_s:
             return
         while known and known[-1].clock >= new.clock:
             known.pop()  # the new bound is stronger
@@ -134,9 +134,9 @@ class StalenessBound:
 def _age_ms(bound: _Bound, now: Reading) -> float:
     """The larger of the monotonic and the wall clock's elapsed time.
 
-    The first may stop while the machine is suspended, and the second may be set back.
+    The first may stop while a virtual machine is paused, and the second may be set back.
     """
-    return max(now.wall_ms - bound.asked.wall_ms, (now.steady_s - bound.asked.steady_s) * 1000)
+    return max(now.wall_ms - bound.asked.wall_ms, (now.uptime_s - bound.asked.uptime_s) * 1000)
 
 
 def _clock_of(one: _Bound) -> Timestamp:

@@ -24,6 +24,8 @@ class Wall:
     def steady_s(self) -> float:
         return self.passed_s
 
+    uptime_s = steady_s
+
 
 def persist(clock: HybridClock) -> None:
     wanted = clock.wanted_ceiling()

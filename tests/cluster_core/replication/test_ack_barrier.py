@@ -13,6 +13,8 @@ class Wall:
     def steady_s(self) -> float:
         return 0.0
 
+    uptime_s = steady_s
+
 
 def holds_at(timestamp: int) -> tuple[AckBarrier, HybridClock]:
     clock = HybridClock(Wall())

@@ -16,12 +16,16 @@ class Wall:
     def __init__(self, offset_ms: int = 0) -> None:
         self.offset_ms = offset_ms
         self.passed_s = 0.0
+        self.slept_s = 0.0
 
     def wall_ms(self) -> int:
         return 1_000_000 + self.offset_ms
 
     def steady_s(self) -> float:
         return self.passed_s
+
+    def uptime_s(self) -> float:
+        return self.passed_s + self.slept_s
 
 
 class FakeMesh:
@@ -109,6 +113,17 @@ async def test_a_server_without_peers_knows_the_time_as_soon_as_it_wakes() -> No
     assert node.clock.time_of_day_ms() == node.real.wall_ms()
     node.clock.merge(own_proposal := node.clock.beyond(0, 1))
     assert node.clock.latest == own_proposal
+
+
+async def test_servers_on_one_machine_know_the_time_as_soon_as_it_wakes() -> None:
+    nodes = cluster(0, 0, 0)
+    for node in nodes:
+        await node.look()
+    for node in nodes:
+        node.real.offset_ms, node.real.slept_s = 480 * MINUTE_MS, 480 * 60
+        assert node.clock.time_of_day_ms() == node.real.wall_ms()
+    nodes[1].clock.merge(proposal := nodes[0].clock.beyond(0, 1))
+    assert nodes[1].clock.latest == proposal
 
 
 async def test_a_server_that_gains_peers_no_longer_follows_a_jump() -> None:

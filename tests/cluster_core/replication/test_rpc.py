@@ -26,6 +26,8 @@ class StoppedClock:
     def steady_s(self) -> float:
         return 0.0
 
+    uptime_s = steady_s
+
 
 class Wire:
     """The transport of one node, with a wire to the mesh of the other."""

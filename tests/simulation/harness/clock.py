@@ -25,6 +25,8 @@ class SimClock:
     def steady_s(self) -> float:
         return self._loop.time()
 
+    uptime_s = steady_s
+
     def jump(self, milliseconds: float) -> None:
         """Step the clock in either direction, as NTP or an operator would."""
         self.offset_ms += milliseconds

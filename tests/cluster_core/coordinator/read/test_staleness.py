@@ -19,6 +19,8 @@ class Clocks:
     def steady_s(self) -> float:
         return self.steady
 
+    uptime_s = steady_s
+
     def advance(self, milliseconds: int) -> None:
         self.steady += milliseconds / 1000
         self.wall += milliseconds
