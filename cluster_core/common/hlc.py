@@ -125,11 +125,6 @@ class HybridClock:
         """The highest timestamp that may be issued or promised. It is durable."""
         return self._ceiling
 
-    @property
-    def first_ceiling(self) -> Timestamp:
-        """The ceiling at startup, which bounds the timestamps of all earlier processes."""
-        return self._first
-
     def now(self) -> Timestamp:
         """Issue a timestamp above all earlier ones.
 

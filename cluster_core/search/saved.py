@@ -44,8 +44,6 @@ class _Manifest(msgspec.Struct, frozen=True):
     """The turn of each partition's mode."""
     rows: RowImage
     checksums: dict[str, bytes]
-    is_marked: bool = False
-    """True if the store has recorded its watermark (``save_marks.py``)."""
 
 
 class SavedCopies:
@@ -78,7 +76,7 @@ class SavedCopies:
                 raise OSError("the disk has too little free space")
             structure.save(draft / "structure")
             checksums = _checksums(draft / "structure")
-            manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums, True)
+            manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums)
             _write_manifest(draft / "manifest", manifest)
             self.remove(index.id)
             draft.rename(self._folder / str(index.id))
@@ -91,10 +89,7 @@ class SavedCopies:
         try:
             manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
             rows = manifest.rows._replace(watermark=watermark)
-            _write_manifest(
-                folder / "manifest.new",
-                msgspec.structs.replace(manifest, rows=rows, is_marked=True),
-            )
+            _write_manifest(folder / "manifest.new", msgspec.structs.replace(manifest, rows=rows))
             (folder / "manifest.new").replace(folder / "manifest")
         except OSError, ValueError, msgspec.DecodeError:
             return False
@@ -113,8 +108,8 @@ class SavedCopies:
             return None
         try:
             manifest = _read_manifest(folder / "manifest", self._owner(index, divergences))
-            if manifest.is_marked and manifest.rows.watermark > mark:
-                raise ValueError("it is newer than the store")
+            if manifest.rows.watermark > mark:
+                raise ValueError("it is newer than the store, or an earlier release has saved it")
             if manifest.checksums != _checksums(folder / "structure"):
                 raise ValueError("its files are damaged")
             rows = VersionedRows.restored(manifest.rows, of_relationships=index.for_relationships)

@@ -78,6 +78,7 @@ from cluster_core.server.budgets import Budgets
 from cluster_core.server.events import EventReporter
 from cluster_core.server.refusals import Refusals
 from cluster_core.storage.database_folders import database_folder
+from cluster_core.storage.save_marks import SaveMarks
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.claims.claimant import Claimants
@@ -394,7 +395,7 @@ class Database:
                 SavedGenerations(
                     self._server.column_folder.for_database(self.id),
                     self._history_owner,
-                    self.clock.first_ceiling,
+                    SaveMarks(self.engine, self.id),
                 ),
                 self._server.column_metrics,
                 self.config.storage.column_cache_bytes_max,
@@ -467,7 +468,6 @@ class Database:
         """The vector and full-text indexes, which are imported on first use too."""
         from cluster_core.coordinator.derived.search.feed import VersionFeed
         from cluster_core.coordinator.derived.search.indexes import SearchIndexes
-        from cluster_core.coordinator.derived.search.save_marks import SaveMarks
         from cluster_core.search.saved import SavedCopies
 
         folder, cluster = self._search_folder, self._server.initial_cluster

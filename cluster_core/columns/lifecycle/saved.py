@@ -23,6 +23,7 @@ from cluster_core.columns.files.folder import Folder
 from cluster_core.columns.files.manifest import FORMAT, Manifest
 from cluster_core.columns.generation import Generation
 from cluster_core.common.types import Partition, Timestamp
+from cluster_core.storage.save_marks import COLUMN_CACHE, SaveMarks
 
 __all__ = ["SavedGenerations"]
 
@@ -31,22 +32,13 @@ log = logging.getLogger("kotoba.columns")
 _SCRATCH: Final = "scratch"
 
 
-class _Watermark(msgspec.Struct):
-    """The part of a manifest that tells its age."""
-
-    watermark: Timestamp
-
-
 class SavedGenerations:
-    """``owner`` identifies the store and the history that it has outside the change log.
+    """``owner`` identifies the store and the history that it has outside the change log."""
 
-    ``ceiling`` is that of the clock, as the store had it at startup.
-    """
-
-    def __init__(self, folder: Folder, owner: Callable[[], object], ceiling: Timestamp) -> None:
+    def __init__(self, folder: Folder, owner: Callable[[], object], marks: SaveMarks) -> None:
         self.folder: Final = folder
         self._owner = owner
-        self._unchecked_ceiling: Timestamp | None = ceiling
+        self._marks = marks
         self._is_condemned = False
         self._draft = ""
         """The file of the running build."""
@@ -87,7 +79,7 @@ class SavedGenerations:
             with suppress(NoRoom, OSError):
                 await generation.save_tail(ends)
                 await self.sweep()
-                if not is_current():
+                if not (await self._marks.record(COLUMN_CACHE, watermark) and is_current()):
                     return
                 manifest = Manifest(
                     owner, turns, dict(applied), watermark, file.name, file.end, generation.saved
@@ -111,6 +103,8 @@ class SavedGenerations:
             manifest = msgspec.msgpack.decode(content, type=Manifest)
             if manifest.owner != self.owner():
                 raise ValueError("they belong to another store, mode or release")
+            if manifest.watermark > self._marks.of(COLUMN_CACHE):
+                raise ValueError("they are newer than the store, or an earlier release saved them")
             opened = await self.folder.writing(partial(self.folder.open, manifest.file))
             file = DataFile(self.folder, manifest.file, opened, budget, manifest.file_end)
             generation = await Generation.open(file, manifest.generation)
@@ -128,22 +122,9 @@ class SavedGenerations:
         self._is_condemned, self._built = True, ""
 
     async def sweep(self) -> None:
-        if (ceiling := self._unchecked_ceiling) is not None:
-            self._unchecked_ceiling = None
-            await self.folder.writing(partial(self._clear_if_later, ceiling))
         if self._is_condemned:
             self._is_condemned = False
             await self.folder.writing(partial(self.folder.clear, but={self._draft, self._built}))
-
-    def _clear_if_later(self, ceiling: Timestamp) -> None:
-        """Delete files that are later than the store, which has thus been replaced by a copy.
-
-        That shows only now: the store's clock and its logs soon overtake the files.
-        """
-        with suppress(msgspec.DecodeError):  # :meth:`open` refuses such a manifest
-            content = self.folder.manifest() or b""
-            if msgspec.msgpack.decode(content, type=_Watermark).watermark > ceiling:
-                self.folder.clear()
 
     async def is_disk_short(self, budget: Budget) -> bool:
         """Return True if the store is about to need the space that the files take."""

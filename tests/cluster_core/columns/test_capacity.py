@@ -21,6 +21,8 @@ from cluster_core.columns.tables.external_sort import Rows
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.graph.model.blocks import encode_properties
+from cluster_core.storage.memory import MemoryDisk, MemoryEngine
+from cluster_core.storage.save_marks import SaveMarks
 
 STEP = 250
 
@@ -33,7 +35,9 @@ async def built(folder, edges, payload, bytes_max=1 << 30, observe=len):
     """Build random edges. ``observe`` is called with the files between the steps."""
     metrics, random = ColumnCacheMetrics(), np.random.default_rng(0)
     budget = CacheBudget(MemoryBudget(), bytes_max, 0, metrics, print, CachePool())
-    files = await SavedGenerations(folder, tuple, 0).create(1, budget)
+    files = await SavedGenerations(folder, tuple, SaveMarks(MemoryEngine(MemoryDisk()), 0)).create(
+        1, budget
+    )
 
     async def rest(work):
         observe(files)

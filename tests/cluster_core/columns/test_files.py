@@ -31,6 +31,8 @@ from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.coordinator.derived import cache_builds, cache_upkeep
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.expressions import cached_texts
+from cluster_core.storage.memory import MemoryDisk, MemoryEngine
+from cluster_core.storage.save_marks import SaveMarks
 from tests.app.peers.nodes import until
 from tests.cluster_core.cypher.town import rows_of
 
@@ -313,7 +315,9 @@ async def test_a_build_sorts_many_times_the_memory_that_it_takes(tmp_path, monke
     monkeypatch.setattr(external_sort, "BLOCK_BYTES", 32 << 10)
     monkeypatch.setattr(external_sort, "RUN_BYTES", 1 << 20)
     budget = CacheBudget(MemoryBudget(), 1 << 20, 0, ColumnCacheMetrics(), print, CachePool())
-    files = await SavedGenerations(DiskFolder(tmp_path / "columns"), tuple, 0).create(1, budget)
+    files = await SavedGenerations(
+        DiskFolder(tmp_path / "columns"), tuple, SaveMarks(MemoryEngine(MemoryDisk()), 0)
+    ).create(1, budget)
     random, vertices, step, width = np.random.default_rng(49), 1_000, 2_000, 400
     ids = random.permutation(vertices).astype(np.uint64) * 7 + 1
     tracemalloc.start()

@@ -16,6 +16,7 @@ from cluster_core.replication import mvcc_gc
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.text import structure as text_structure
 from cluster_core.server import lifecycle
+from cluster_core.storage.save_marks import SaveMarks
 from tests.cluster_core.cypher.town import rows_of
 from tests.waiting import eventually
 
@@ -128,6 +129,15 @@ async def test_short_runs_replace_a_copy_of_another_unicode_version(
         monkeypatch.setattr(local_index, "REPLACE_AFTER_S", 600.0)
     assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], int(not is_large))
     assert (tmp_path / "search/2/structure/unicode").read_text() == unidata_version
+    assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], 0)
+
+
+async def test_a_copy_without_a_mark_is_built_again_once(tmp_path):
+    """Release 0.9.0 has recorded no marks."""
+    with patch.object(SaveMarks, "record", AsyncMock(return_value=True)):
+        async with started(tmp_path) as node:
+            await fill(node, tmp_path, 1)
+    assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], 2)
     assert await short_run(tmp_path, SEARCHES) == ([[1], [2]], 0)
 
 

@@ -31,6 +31,7 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.reads import cached_owners
 from cluster_core.replication.locking.intents import StoredIntent
 from cluster_core.storage import keys
+from cluster_core.storage.save_marks import SaveMarks
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import column_cache as schedules
@@ -243,6 +244,11 @@ def opens_the_files_of_any_mode(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SavedGenerations, "owner", lambda _: b"")
     patch.setattr(cache_builds, "PartitionState", lambda _: PartitionState(1 << 30))
     patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
+
+
+def ignores_save_marks(patch: pytest.MonkeyPatch) -> None:
+    """Saved files are opened although the store has never recorded them."""
+    patch.setattr(SaveMarks, "of", lambda *_: 1 << 63)
 
 
 def counts_no_divergence(patch: pytest.MonkeyPatch) -> None:
@@ -507,6 +513,11 @@ MUTANTS = [
         opens_the_files_of_any_mode,
         "saved files are not opened in another mode",
         files.reopen_after_a_restore,
+    ),
+    _of_files(
+        ignores_save_marks,
+        "saved files that are newer than the store are not opened",
+        files.reopen_beside_an_earlier_store,
     ),
     _of_files(
         keeps_files_after_a_divergence,

@@ -11,11 +11,13 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.columns.files.data_file import DataFile
+from cluster_core.columns.files.folder import MemoryFolder
 from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import cache_builds, cache_upkeep
 from cluster_core.coordinator.derived.column_cache import ColumnCache
+from cluster_core.storage.memory import _Families
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules import divergence, restoring
 from tests.simulation.schedules.column_cache import (
@@ -198,6 +200,26 @@ async def reopen_after_a_quiet_time(world: World) -> None:
     assert _metrics(node).reopenings == 1, "the files have outlived the change log"
 
 
+async def reopen_beside_an_earlier_store(world: World) -> None:
+    """A copy that is not atomic has later files than its store, whose clock and logs move on."""
+    node = await _filled(world)
+    await node.crash()
+    earlier = _Families(node.disk.families)
+    await settle(world)
+    await _run(node, "MATCH (a:A {n: 1}) SET a.n = 100")
+    await cached(node, _NUMBERS)
+    await asyncio.sleep(_SAVED_S)
+    await node.crash()
+    later, node.column_folder, node.disk.families = node.column_folder, MemoryFolder(), earlier
+    await settle(world)
+    await _restart(world, node)  # each election adds an entry to every log
+    await asyncio.sleep(_SAVED_S)
+    await node.crash()
+    node.column_folder = later
+    await settle(world)
+    assert await cached(node, _NUMBERS) == list(range(1, _COUNT + 1)), "a foreign write is served"
+
+
 async def reopen_after_a_restore(world: World) -> None:
     """The cache of an empty cluster is saved. A graph is restored, but the files stay."""
     past, node = await restoring.backed_up(world), world.nodes[0]
@@ -259,6 +281,7 @@ SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
         _ROOMY,
         replication=replace(IDLE.replication, history_retention_ms=int(1000 * _RETENTION_S)),
     ),
+    reopen_beside_an_earlier_store: _ROOMY,
     reopen_after_a_restore: IDLE,
     reopen_after_a_divergence: divergence.CONFIG,
     reopen_after_a_missed_divergence: divergence.SELDOM,

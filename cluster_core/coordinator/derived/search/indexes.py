@@ -19,7 +19,6 @@ from cluster_core.coordinator.derived.search.local_index import (
     Resources,
 )
 from cluster_core.coordinator.derived.search.memory import SearchMemory
-from cluster_core.coordinator.derived.search.save_marks import SaveMarks
 from cluster_core.coordinator.derived.search.upkeep import Upkeep
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import KotobaError, Unavailable
@@ -27,6 +26,7 @@ from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.replication.router import Router
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.workers import Workers
+from cluster_core.storage.save_marks import SaveMarks
 
 __all__ = ["Population", "SearchIndexes"]
 

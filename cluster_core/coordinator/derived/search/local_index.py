@@ -41,7 +41,6 @@ from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.memory import SearchMemory
 from cluster_core.coordinator.derived.search.pacing import BuildPacing
-from cluster_core.coordinator.derived.search.save_marks import SaveMarks
 from cluster_core.coordinator.derived.version_source import ChangeCursor, PartitionState
 from cluster_core.errors import (
     HistoryCollected,
@@ -58,6 +57,7 @@ from cluster_core.search.rows import Change, VersionedRows
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.structure import Structure
 from cluster_core.search.workers import Workers
+from cluster_core.storage.save_marks import SaveMarks
 
 __all__ = ["Content", "LocalIndex", "Resources"]
 

@@ -165,9 +165,7 @@ class Upkeep:
 
     async def _mark(self, watermark: Timestamp) -> bool:
         """Return False if the store cannot record the save, which must then be left out."""
-        with suppress(KotobaError):  # the server learns of a failed store from its own next write
-            return await self._resources.marks.record(self._index.definition.id, watermark)
-        return False
+        return await self._resources.marks.record(self._index.definition.id, watermark)
 
     async def _replace_copy(self, saved: SavedCopies, content: Content) -> None:
         definition, rows = self._index.definition, content.rows
