@@ -176,6 +176,8 @@ class RocksEngine:
         self._damage: str | None = None
         self._measured_at = -_MEASURE_INTERVAL_S
         self._measured = (0, 0, 0)
+        self._measured_log = (0, 0)
+        """The number of writes when the write-ahead log was last measured, and its size."""
         if write_buffer_bytes is None:
             part = capacity_bytes(self._path) // _WRITE_BUFFER_SHARE
             write_buffer_bytes = min(max(part, 1 << 20), write_buffer_bytes_max)
@@ -220,7 +222,10 @@ class RocksEngine:
         return self._reserve.reserve.size
 
     def has_room(self) -> bool:
-        return self._reserve.look()
+        writes, log_bytes = self._measured_log
+        if writes != self._writes or 2 * log_bytes > self.reserve_bytes:  # spares an idle server
+            self._measured_log = self._writes, (log_bytes := _log_bytes(self._path))
+        return self._reserve.look(log_bytes)
 
     def room_bytes(self) -> int:
         return self._reserve.room_bytes()
@@ -514,6 +519,8 @@ class RocksEngine:
             # log, and the folder is released with the last reference.
             with suppress(Exception):
                 part.close()
+        with suppress(OSError):  # the folder may be gone
+            self._reserve.shrink_to(_log_bytes(self._path))
         self._watermark.close()
         self._lock.release()
 

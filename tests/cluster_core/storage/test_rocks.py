@@ -16,7 +16,7 @@ from rocksdict import ReadOptions
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.storage import RocksEngine, rocks
-from cluster_core.storage.reserve import Reserve
+from cluster_core.storage.reserve import Reserve, ReserveFile
 
 ROOT = Path(__file__).parents[3]
 
@@ -287,6 +287,25 @@ def test_a_store_on_a_full_disk_releases_its_reserve_before_it_opens(
     assert (tmp_path / "store" / "RESERVE").stat().st_size < 1 << 19
     put(engine, b"a")
     engine.close()
+
+
+def test_the_reserve_grows_with_the_log_which_opening_must_flush(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reserve, size, logged = tmp_path / "store" / "RESERVE", 1 << 16, 1 << 19
+    engine = RocksEngine(tmp_path / "store", reserve_bytes=size)
+    batch = engine.batch()
+    batch.put(DATA, b"key", os.urandom(logged))
+    engine.write(batch)
+    assert engine.has_room()
+    assert reserve.stat().st_blocks * 512 >= logged + size // 2
+    shutil.copytree(tmp_path / "store", tmp_path / "crashed")
+    free_bytes_are(monkeypatch, logged // 2)
+    assert not engine.has_room(), "clients leave room for the next flush"
+    engine.close()
+    assert reserve.stat().st_size == size
+    ReserveFile(str(tmp_path / "crashed"), size)
+    assert (tmp_path / "crashed" / "RESERVE").stat().st_size == size
 
 
 def test_space_from_the_reserve_does_not_count_as_room_after_a_restart():
