@@ -33,7 +33,17 @@ from kotoba_client.temporal import Native, Temporal
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
-_STORABLE: Final = (*_PLAIN, float, bytes, date, time, timedelta, Temporal, Point, Link)
+_STORABLE: Final[tuple[type, ...]] = (
+    *_PLAIN,
+    float,
+    bytes,
+    date,
+    time,
+    timedelta,
+    Temporal,
+    Point,
+    Link,
+)
 _ABSENT: Final = object()
 _MISREAD_BY_ARROW: Final = re.compile(r"\[ns|tz=(UTC|Etc/GMT)|arrow\.opaque")
 """Finds, at any depth of a type's description, the types that ``to_pylist`` would change."""

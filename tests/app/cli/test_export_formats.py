@@ -172,6 +172,9 @@ async def test_a_result_in_parquet_equals_the_clients_table(address, tmp_path):
     async with AsyncClient(address) as db:
         expected = (await db.cypher(statement)).to_arrow()
     found = pq.read_table(tmp_path / "r.parquet")
+    assert set(found["b.p0"].to_pylist()) == {str(VALUES[0]), "mixed"}
+    assert set(expected["b.p0"].to_pylist()) == {str(VALUES[0]), '"mixed"'}  # JSON, for a load
+    found, expected = found.drop_columns("b.p0"), expected.drop_columns("b.p0")
     assert found.schema == expected.schema
     assert repr(found.to_pylist()) == repr(expected.to_pylist())  # NaN is not equal to itself
 

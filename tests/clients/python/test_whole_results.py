@@ -204,7 +204,8 @@ class TestRoundTrips:
         (node,) = db.find_nodes("Described")
         assert node.properties == {"id": 1}
         db.load_nodes(frame, "Copied", key="_cid")
-        assert db.find_nodes("Copied")[0].properties == {"id": 1, "_cid": node.cid}
+        (copied,) = db.find_nodes("Copied")
+        assert copied.properties == {"id": 1, "_cid": node.cid}
 
     def test_a_load_leaves_out_the_columns_that_describe_edges(self, db) -> None:
         db.cypher("CREATE ()-[:DESCRIBED {w: 1}]->()")
