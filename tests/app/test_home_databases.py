@@ -43,6 +43,17 @@ async def test_a_request_for_a_graph_needs_its_name(server):
         assert (await server.client.get(f"/v1/{path}", auth=("ada", PASSWORD))).is_success
 
 
+async def test_a_refusal_names_access_first_so_that_kotoba_suggests_another_database(server):
+    async def refusal():
+        response = await server.post("service", "/v1/query", query={"kind": "find_nodes"})
+        assert response.status_code == 403
+        return response.json()["detail"]
+
+    assert "the privilege read on database neo4j," in await refusal()
+    await server.administer("ALTER USER service SET HOME DATABASE shop")
+    assert "the privilege access on database neo4j," in await refusal()
+
+
 async def test_a_bulk_load_needs_the_name_before_it_closes_a_database(server):
     async def begin(prefix):
         return await server.client.put(f"{prefix}/loads/{'0' * 32}", auth=("ada", PASSWORD))

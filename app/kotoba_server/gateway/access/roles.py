@@ -265,7 +265,8 @@ def authorize(identity: Principal, need: Need, database: str) -> None:
         )
     for privilege in need.privileges:
         if not identity.may(privilege, database):
-            lacking = f"the privilege {privilege} on database {database[:63]}"
+            missing = privilege if identity.sees(database) else "access"
+            lacking = f"the privilege {missing} on database {database[:63]}"
             if need.administers:
                 lacking = f"the role admin or the privilege {privilege}"
             raise _refusal(identity, need.role, lacking)
