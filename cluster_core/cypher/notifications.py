@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.common.reports.deployment import Notice
+from cluster_core.graph.model.temporal.types import TEMPORAL_TYPES
 
 __all__ = [
     "EXAMPLES_MAX",
@@ -59,7 +60,10 @@ MistakeKind = Literal[
 _SUBJECT_CHARACTERS_MAX: Final = 1_000
 EXAMPLES_MAX: Final = 4
 """So many items of a list stand for the types of all."""
-_IS_TEXT: Final[dict[type, bool]] = {str: True, int: False, float: False}
+_IS_TEXT: Final[dict[type, bool]] = {
+    str: True,
+    **dict.fromkeys((int, float, bool, *TEMPORAL_TYPES.values()), False),
+}
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -126,7 +130,7 @@ class ComparedProperty(NamedTuple):
 
 
 class Mismatch(NamedTuple):
-    """Stored values that a comparison with a number, or else with text, would silently miss."""
+    """Stored text that a comparison with another type would silently miss, or else numbers."""
 
     where: StoredKey
     is_text: bool
@@ -236,9 +240,9 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         _TYPE_MISMATCH,
         "WARNING",
         "GENERIC",
-        "The property {} is text, but it is compared with a number. Text is never equal to a "
-        "number, nor less or greater. Convert the property with toInteger() or toFloat(), or "
-        "compare it with text.",
+        "The property {} is text, but it is compared with a number, a boolean or a temporal "
+        "value. Text is never equal to those, nor less or greater. Convert the property, as with "
+        "toInteger(), toFloat(), toBoolean() or date(), or compare it with text.",
     ),
     "stored numbers": _Advice(
         _TYPE_MISMATCH,

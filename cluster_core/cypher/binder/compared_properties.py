@@ -1,6 +1,6 @@
-"""Finds the properties that a statement compares with a string or a number.
+"""Finds the properties that a statement compares with a value of a known type.
 
-Such a comparison fails silently for a stored value of the other type, which the notifier looks for.
+Such a comparison fails silently for a stored value of another type, which the notifier looks for.
 Like the rest of the review it reads the syntax tree, and in doubt it finds nothing: a variable
 counts only if all its patterns agree on its labels.
 """
@@ -20,9 +20,12 @@ _TEXT_TESTS: Final = frozenset(("STARTS WITH", "ENDS WITH", "CONTAINS", "=~"))
 _EXAMPLE_RESULTS: Final = {
     **dict.fromkeys(("tointeger", "tofloat", "size", "timestamp", "round"), 0),
     **dict.fromkeys(("tostring", "tolower", "toupper", "trim"), ""),
+    **dict.fromkeys(("date", "datetime", "localdatetime", "time", "localtime", "duration"), 0),
+    "toboolean": False,
     "range": [0],
     "split": [""],
 }
+"""A number also stands for a temporal value, since neither is comparable with text."""
 _DEPTH_MAX: Final = 8
 
 type _Elements = tuple[bool, tuple[str, ...]]

@@ -1,6 +1,7 @@
 """Tests of notifications on one server: what is reported, what never is, and what it costs."""
 
 from contextlib import nullcontext
+from datetime import date
 from functools import partial
 
 import pytest
@@ -178,11 +179,15 @@ async def test_a_failed_search_fails_no_statement(cluster, monkeypatch, searches
 PEOPLE = """CREATE (:Person {age: '42', zip: 75001, name: 'Ada'})-[:KNOWS {since: '1833'}]->
     (:Person {age: '7', zip: 10115, name: 'Bob'}), (:Firm {age: 3, zip: 'N1'})"""
 GIVEN = {"n": 30, "s": "75001", "ns": [None, 42], "rows": [{"zip": "75001"}], "none": None}
+GIVEN["day"] = date(1900, 1, 1)
 MISMATCHED = [
     "MATCH (p:Person) WHERE §p.age > 30 RETURN p",
     "MATCH (p:Person) WHERE -1.5 < §p.age < 99 RETURN count(*)",
     "MATCH (p:Person) WHERE §p.age <> $n RETURN p",
     "MATCH (p:Person) RETURN §p.age >= 3 * 10",
+    "MATCH (p:Person) WHERE §p.name = true RETURN p",
+    "MATCH ()-[k:KNOWS]->() WHERE §k.since > date('1800-01-01') RETURN k",
+    "MATCH ()-[k:KNOWS]->() WHERE §k.since < $day RETURN k",
     "MATCH (p:Person) WHERE §p.zip = '75001' RETURN p",
     "MATCH (p:Person) WHERE §p.zip STARTS WITH '75' RETURN p",
     "MATCH (p:Person) WHERE §p.zip IN ['75001', '10115'] RETURN p",
