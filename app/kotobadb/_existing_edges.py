@@ -1,11 +1,12 @@
 """Finds the rows of ``load_graph`` whose relationship the graph already has.
 
 Relationships have no key, so only an equal one counts: the same ends, type and properties. Each
-stored relationship stands for one row, which keeps parallel ones.
+stored relationship stands for one row, which keeps parallel ones. The ends of an undirected edge
+match in either order, since NetworkX lists them by the order of the nodes.
 """
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -13,7 +14,7 @@ from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.semantics.python_values import from_python, from_record
 from cluster_core.errors import KotobaError
 from kotoba_client import Client
-from kotoba_client.row_batches import End, batches_of
+from kotoba_client.row_batches import Batch, End, batches_of
 from kotoba_client.row_operations import quoted_name
 from kotobadb._tables import EdgeTable
 
@@ -43,17 +44,28 @@ class ExistingEdges:
 
     def match(self, table: EdgeTable, ends: Sequence[End]) -> set[int]:
         """Return the positions of the rows that need not be written."""
-        found = set()
+        found: set[int] = set()
         for batch in batches_of(table.frame, ends=ends):
             pairs: list[_Pair] = list(zip(*batch.ends, strict=True))
-            self._fetch(table.label, pairs)
-            for index, pair in enumerate(pairs):
-                if stored := self._unmatched.get((table.label, pair)):
-                    row = {name: values[index] for name, values in batch.properties.items()}
-                    if stored[content := _content(row)]:
-                        stored[content] -= 1
-                        found.add(batch.positions[index])
+            found.update(self._matched(table.label, batch, dict(enumerate(pairs))))
+            if not table.is_directed:
+                reversed_pairs = {
+                    index: (target, source)
+                    for index, (source, target) in enumerate(pairs)
+                    if batch.positions[index] not in found
+                }
+                found.update(self._matched(table.label, batch, reversed_pairs))
         return found
+
+    def _matched(self, label: str, batch: Batch, pairs: Mapping[int, _Pair]) -> Iterator[int]:
+        """Yield the positions of the rows that match. ``pairs`` has their ends, by index."""
+        self._fetch(label, pairs.values())
+        for index, pair in pairs.items():
+            if stored := self._unmatched.get((label, pair)):
+                row = {name: values[index] for name, values in batch.properties.items()}
+                if stored[content := _content(row)]:
+                    stored[content] -= 1
+                    yield batch.positions[index]
 
     def _fetch(self, label: str, pairs: Iterable[_Pair]) -> None:
         read = self._read.setdefault(label, set())

@@ -42,6 +42,7 @@ class EdgeTable(NamedTuple):
     label: str
     columns: tuple[str, str]
     keys: tuple[NodeKey, NodeKey]
+    is_directed: bool = True
 
     @property
     def title(self) -> str:
@@ -120,7 +121,9 @@ def of_networkx(graph: Any, key: Key) -> Tables:
         row = {**attributes, _ENDS[0]: ends[source][1], _ENDS[1]: ends[target][1]}
         edges[ends[source][0], row.pop("_label", _TYPE), ends[target][0]].append(row)
     named = {labels if len(labels) > 1 else labels[0]: rows for labels, rows in nodes.items()}
-    return tables_of(named, edges, key, _ENDS)
+    tables = tables_of(named, edges, key, _ENDS)
+    tables.edges[:] = (table._replace(is_directed=graph.is_directed()) for table in tables.edges)
+    return tables
 
 
 def _edges_of(graph: Any) -> Iterator[tuple[Any, Any, Mapping[str, Any]]]:

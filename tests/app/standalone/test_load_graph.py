@@ -86,6 +86,12 @@ def test_a_repeated_load_skips_one_row_for_each_equal_relationship(used):
     assert used.find_edges().count() == 13
 
 
+def test_a_repeated_load_finds_an_undirected_edge_from_either_end(used):
+    assert used.load_graph(nx.MultiGraph([(1, 2), (1, 2), (2, 3)])).created == 6
+    assert used.load_graph(nx.MultiGraph([(3, 2), (2, 1), (2, 1), (2, 1)])).created == 1
+    assert used.load_graph(nx.DiGraph([(3, 2)])).created == 1
+
+
 def test_a_repeated_load_does_not_read_a_hub_for_each_row(used, monkeypatch):
     count, scanned, cypher = 200, [], kotobadb.Database.cypher
     star = nx.star_graph(count)
