@@ -34,7 +34,7 @@ def test_values_are_written_as_in_cypher() -> None:
 
 
 def test_the_summary_line_reports_update_counts() -> None:
-    assert shown() == ["nothing changed, 1.0 ms"]
+    assert shown() == ["graph unchanged, 1.0 ms"]
     assert shown(changes={"system_updates": 1}) == ["1 system update, 1.0 ms"]
     changes = {"nodes_created": 2, "properties_set": 1, "labels_added": 0}
     assert shown(columns=["n"], rows=[["a\x1b"]], changes=changes) == [

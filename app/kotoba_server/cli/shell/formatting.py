@@ -49,7 +49,7 @@ def _summary(answer: dict[str, Any], count: int) -> Iterator[str]:
     elif answer["columns"]:
         yield f"{count:,} row{'s' * (count != 1)}"
     elif not changes:
-        yield "nothing changed"
+        yield "graph unchanged"
     for name, number in changes.items():
         what, _, how = name.replace("system_", "system ").partition("_")
         one = {"properties": "property", "indexes": "index"}.get(what, what[:-1])
