@@ -32,7 +32,7 @@ from kotoba_client.temporal import Native, Temporal
 
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
-_PLAIN: Final = frozenset((str, int, bool, NoneType))
+_PLAIN: Final = frozenset[type]((str, int, bool, NoneType))
 _STORABLE: Final[tuple[type, ...]] = (
     *_PLAIN,
     float,
