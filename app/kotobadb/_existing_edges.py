@@ -13,7 +13,7 @@ from typing import Any, Final
 from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.semantics.python_values import from_python, from_record
 from cluster_core.errors import KotobaError
-from kotoba_client import Client
+from kotoba_client import Client, TooLarge, Truncated
 from kotoba_client.row_batches import Batch, End, batches_of
 from kotoba_client.row_operations import quoted_name
 from kotobadb._tables import EdgeTable
@@ -72,11 +72,24 @@ class ExistingEdges:
         if not (unread := [pair for pair in dict.fromkeys(pairs) if pair not in read]):
             return
         read.update(unread)
-        sources, targets = zip(*unread, strict=True)
+        for pair, properties in self._stored_between(label, unread):
+            self._unmatched.setdefault((label, pair), Counter())[_content(properties)] += 1
+
+    def _stored_between(
+        self, label: str, pairs: Sequence[_Pair]
+    ) -> Iterator[tuple[_Pair, Mapping[str, Any]]]:
+        """Halve the pairs while their parallel relationships exceed the limits of a statement."""
+        sources, targets = zip(*pairs, strict=True)
         parameters = {"label": label, "sources": sources, "targets": targets}
-        for row in self._db.cypher(_between(label), parameters):
-            stored = self._unmatched.setdefault((label, unread[row["i"]]), Counter())
-            stored[_content(row["properties"])] += 1
+        try:
+            rows = self._db.cypher(_between(label), parameters)
+        except TooLarge, Truncated:
+            if not (half := len(pairs) // 2):
+                raise
+            yield from self._stored_between(label, pairs[:half])
+            yield from self._stored_between(label, pairs[half:])
+        else:
+            yield from ((pairs[row["i"]], row["properties"]) for row in rows)
 
 
 def _between(label: str) -> str:

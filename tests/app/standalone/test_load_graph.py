@@ -106,6 +106,16 @@ def test_a_repeated_load_does_not_read_a_hub_for_each_row(used, monkeypatch):
     assert 0 < sum(scanned) < 20 * count
 
 
+def test_a_load_compares_more_parallel_relationships_than_a_statement_may_scan():
+    def edges(amounts):
+        return {KNOWS: [{**pair, "amount": it} for pair in CHAIN[KNOWS] for it in amounts]}
+
+    with kotobadb.open(query_scanned_max=500) as db:
+        db.load_graph({"Person": PEOPLE}, edges(range(150)))
+        result = db.load_graph({"Person": PEOPLE}, edges([149, 150])).tables[KNOWS]
+    assert (result.created, result.updated) == (5, 5)
+
+
 @pytest.mark.parametrize("label", ["a `b` {c}", "a\\u0041"])
 def test_a_repeated_load_finds_a_type_with_special_characters(used, label):
     edges = {("Person", label, "Person"): CHAIN[KNOWS]}
