@@ -243,6 +243,11 @@ def test_a_well_formed_row_may_begin_like_a_comment(tmp_path, above, row, kind):
     assert (last["tag"], last.get("kind")) == ("#metoo", kind)
 
 
+def test_the_header_and_the_first_rows_may_all_begin_like_a_comment(tmp_path):
+    rows = read(tmp_path, "#tag,kind\n#metoo,hashtag\n#ai,topic\nada,person\nben,person\n")
+    assert [row["#tag"] for row in rows] == ["#metoo", "#ai", "ada", "ben"]
+
+
 def test_a_short_row_may_begin_like_a_comment(tmp_path):
     content = "hex,name,remark\n#f00,red\n# warm, cold\nnone,clear\n#00f,blue,dark\n"
     assert [row["name"] for row in read(tmp_path, content, pad_short_rows=True)] == [

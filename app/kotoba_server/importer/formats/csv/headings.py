@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import Final
 
 from kotoba_server.importer.formats.csv.records import Record
@@ -83,7 +84,8 @@ def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> boo
     usual = max(map(filled, rows))
     header_follows = any(is_surely_header(row) and filled(row) > 1 for row in rows[:10])
     if record.text.startswith(("#", "//", "```")):  # "#,name" and "# from,to" may be headers
-        is_last = not below[0].text.startswith("#")
+        marked = takewhile(lambda one: one.text.startswith("#"), below)
+        is_last = all(is_marked_value(it.text) and len(it.fields) == width > 1 for it in marked)
         is_header = has_known_name(fields) or fields[:1] == ["#"] or " " not in record.text
         fits = own == len(fields) == width and (width > 1 or record.text[1:2].isalpha())
         is_header = is_last and ((fits and is_header) or _names_rows(record, below))
