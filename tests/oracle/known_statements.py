@@ -251,6 +251,14 @@ def _has_unreachable_write(difference: Difference) -> bool:
     return neo4j.query_type == "r" and difference.statement.may_write and not kotoba.counters
 
 
+def _lists_as_a_read(difference: Difference) -> bool:
+    """Neo4j runs the listings of the system database as commands, which always have ``00000``."""
+    _, _, statement, neo4j, kotoba = difference
+    theirs, ours = ((answer.query_type, *answer.statuses) for answer in (neo4j, kotoba))
+    expected = ("s", "00000"), ("r", "00000" if kotoba.rows else "02000")
+    return (theirs, ours) == expected and bool(re.match("SHOW (USERS|DATABASES)", statement.text))
+
+
 _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 
 KNOWN: Final = (
@@ -265,6 +273,8 @@ KNOWN: Final = (
     Known("Counters", "counters", _counts_more(r"CALL db\.index\.vector\.create", "indexes-added")),
     Known("Counters", "counters", _undoes_writes),
     Known("Query type", "query_type", _has_unreachable_write),
+    Known("Query type", "query_type", _lists_as_a_read),
+    Known("Query type", "statuses", _lists_as_a_read),
     Known("Stored numbers", "rows", _returns_sought_key),
     Known("`DELETE`", "rows", _returns_deleted),
     Known("`DELETE`", "refused", _reads_deleted),
