@@ -7,6 +7,7 @@ from typing import Final
 from tests.oracle import (
     batches,
     clauses,
+    commands,
     equivalents,
     functions,
     fuzzed,
@@ -35,6 +36,7 @@ CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]]
     "spellings": (spellings.cases, 5),
     "fuzzed": (fuzzed.cases, 3),
     "schema": (schema.cases, 2),
+    "commands": (commands.cases, 2),
     "clauses": (clauses.cases, 12),
     "functions": (functions.cases, 12),
     "libraries": (libraries.cases, 5),

@@ -19,6 +19,7 @@ from tests.oracle.recording import CACHE
 from tests.oracle.regressions import (
     contexts,
     copied_values,
+    corrections,
     exports,
     intended_breaks,
     interleavings,
@@ -68,6 +69,8 @@ def main(arguments: list[str] | None = None) -> int:
         findings.update(second_half.result())
         if subject is None and re.search(options.only, "operations: "):
             findings.update(operations.examine())
+        if subject is None and re.search(options.only, "corrections: "):
+            findings.update(corrections.examine(options.cache, options.samples))
         if subject is None and re.search(options.only, "exports: "):
             findings.update(exports.examine(options.seed))
         if subject is None and re.search(options.only, "roles: "):
