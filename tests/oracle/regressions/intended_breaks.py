@@ -28,6 +28,17 @@ BREAKS: Final[tuple[Break, ...]] = (
     Break("SHOW PROCEDURES", "SHOW PROCEDURES"),
     Break("import cp1252.csv", "--encoding"),
     Break("ALTER DBMS SET COMPATIBILITY LEVEL '0.5'", "ALTER DBMS SET COMPATIBILITY LEVEL"),
+    Break("CREATE (n {list: [0.5, 0]}) WITH n, n.list AS list DELETE n RETURN list", "float-lists"),
+    Break("a large result in JSON", "POST /v1/cypher"),
+    Break("import numbers.csv", "--no-infer-types"),
+    Break("import versions.csv --infer-types", "--infer-types"),
+    *(
+        Break(f"dtype of {column}", "to_pandas()")
+        for column in (
+            *("dates", "integers among floats", "one offset", "several offsets"),
+            "long durations",
+        )
+    ),
 )
 
 

@@ -1,6 +1,7 @@
 """Compares what drivers, probes, log shippers, plugins and imports get from both releases.
 
 ``embedding_program.py`` adds the pytest fixture, and the parameters of an embedded server.
+``frames_program.py`` adds the dtypes and round trips of pandas frames.
 
 The working tree may add fields to a document, but not lose or change one. Values that differ
 between two runs, such as times and ports, are compared by their form. A probe that
@@ -61,7 +62,17 @@ _INTEGERS: Final = (
 _STATEMENTS: Final = (
     *(f"RETURN toInteger('{text}')" for text in _INTEGERS),
     "ALTER DBMS SET COMPATIBILITY LEVEL '0.5'",
+    *(
+        f"CREATE (n {{list: {items}}}) WITH n, n.list AS list DELETE n RETURN list"
+        for items in ("[0.5, 0]", "[1, 2]", "[0.5, 9007199254740993]")
+    ),
 )
+_LARGE_ROWS: Final = 3_500
+_LARGE: Final = {
+    "statement": f"UNWIND range(1, {_LARGE_ROWS}) AS i RETURN i, $text",
+    "parameters": {"text": "x" * 10_000},
+}
+"""A result beyond the default of ``query_bytes_max``."""
 _LISTINGS: Final = [
     f"SHOW {kind}{columns}" for kind in ("FUNCTIONS", "PROCEDURES") for columns in ("", " YIELD *")
 ]
@@ -71,6 +82,13 @@ _IMPORTS: Final = (
     *("cp1252.csv --encoding=cp1252", "utf-16-le.csv --encoding=utf-16-le"),
 )
 """Arguments of ``kotoba import``. Each file is named after its encoding."""
+_TABLES: Final = {
+    "numbers.csv": "name,age,price\nAda,36,1.50\nBen,7,12.25\n",
+    "codes.csv": "name,zip,phone,serial\nAda,01234,+4755512,12345678901234567890\nBen,7,+12,1\n",
+    "typed.csv": "name,age:int,room\nAda,36,12\nBen,7,13\n",
+    "versions.csv": "name,python\nAda,3.9\nBen,3.10\n",
+}
+_TYPED_IMPORTS: Final = (*_TABLES, "numbers.csv --infer-types", "versions.csv --infer-types")
 _LOGGED: Final = (
     "RETURN 'https://ada:secret@files.example/a?b=c', 1.5 // comment",
     "ALTER USER absent SET PASSWORD 'correct horse'",
@@ -134,17 +152,21 @@ def _observe(commit: str | None, source: Path) -> dict[str, dict[str, Any]]:
             "columns": {text: _columns(session, text) for text in _LISTINGS},
             "imports": {
                 f"import {words}": _imported(session, source, cluster.urls[0], *words.split())
-                for words in _IMPORTS
+                for words in _IMPORTS + _TYPED_IMPORTS
             },
+            "large results": _large_results(session, http),
+            "frames": _output(source, "frames_program.py", cluster.urls[0]),
         }
         text = json.dumps(observed).replace(cluster.nodes["node1"].bolt_address, "BOLT")
-    return json.loads(text.replace(cluster.urls[0], "HTTP")) | _observe_embedding(source)
+    embedded = _output(source, "embedding_program.py")
+    return json.loads(text.replace(cluster.urls[0], "HTTP")) | embedded
 
 
-def _observe_embedding(source: Path) -> dict[str, Any]:
-    program = Path(__file__).with_name("embedding_program.py")
+def _output(source: Path, name: str, *arguments: str) -> dict[str, Any]:
+    """Return the JSON that a program of this folder prints when it imports from ``source``."""
+    program = Path(__file__).with_name(name)
     with TemporaryDirectory() as folder:
-        command = ["env", python_path(source), sys.executable, "-P", program]
+        command = ["env", python_path(source), sys.executable, "-P", program, *arguments]
         return json.loads(subprocess.check_output(command, cwd=folder, timeout=300))
 
 
@@ -153,11 +175,31 @@ def _imported(session: neo4j.Session, source: Path, url: str, file: str, *option
     command = ["env", python_path(source), Path(sys.executable).with_name("kotoba"), f"--url={url}"]
     command += ["import", "--again", f"--nodes=Imported={file}", *options]
     with TemporaryDirectory() as folder:
-        Path(folder, file).write_text(_CSV, encoding=Path(file).stem)
+        content = _TABLES[file].encode() if file in _TABLES else _CSV.encode(Path(file).stem)
+        Path(folder, file).write_bytes(content)
         done = subprocess.run(command, cwd=folder, capture_output=True, timeout=300, check=False)
-    stored = session.run("MATCH (n:Imported) RETURN n.name, n.city ORDER BY n.name").values()
+    stored = session.run("MATCH (n:Imported) RETURN properties(n) ORDER BY n.name").value()
     session.run("MATCH (n:Imported) DELETE n").consume()
     return {"exit code": done.returncode, "stored": stored}
+
+
+def _large_results(session: neo4j.Session, http: httpx.Client) -> dict[str, object]:
+    """Return the number of rows that each protocol delivers, or its status if it refuses."""
+
+    def delivered(path: str, body: dict[str, Any], accept: str = "application/json") -> object:
+        response = http.post(path, json=body, headers={"Accept": accept})
+        if not response.is_success:
+            return f"status {response.status_code}"
+        return response.text.count(_LARGE["parameters"]["text"])
+
+    counts = {
+        "Bolt": len(session.run(_LARGE["statement"], _LARGE["parameters"]).value()),
+        "the Query API": delivered("/db/neo4j/query/v2", _LARGE),
+        "the transactional API": delivered("/db/neo4j/tx/commit", {"statements": [_LARGE]}),
+        "JSON": delivered("/v1/cypher", _LARGE),
+        "NDJSON": delivered("/v1/cypher", _LARGE, "application/x-ndjson"),
+    }
+    return {f"a large result in {protocol}": count for protocol, count in counts.items()}
 
 
 def _columns(session: neo4j.Session, text: str) -> dict[str, int]:
