@@ -284,8 +284,7 @@ MUTANTS = [
         area=AREA,
         rule="a wall clock far ahead of the peers is not trusted",
         scenario=Whole(Plan(seconds=4, only=("wrong_clock",), pace=0.5)),
-        checker="exception",
-        message="too far ahead of wall time",
+        checker="clock bounds",
         quick=False,
     ),
     Mutant(
