@@ -11,6 +11,7 @@ from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.isolation import serializable
 from cluster_core.coordinator.statements.execution.locking import (
     claim_builder,
+    reservation_lease,
     reservation_policy,
     write_locks,
 )
@@ -287,6 +288,7 @@ def responds_with_a_revoked_lock(patch):
 def reserves_for_an_idle_job(patch):
     """A reservation without a lease lasts until its transaction ends."""
     patch.setattr(claimant, "IDLE_S", 3_600)
+    patch.setattr(reservation_lease, "PAUSE_S_MAX", 3_600)
 
 
 def fails_in_a_deadlock_with_a_reservation(patch):

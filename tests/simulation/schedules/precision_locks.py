@@ -2,7 +2,10 @@
 
 import asyncio
 
-from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import (
+    LEASE_S,
+    PAUSE_S_MAX,
+)
 from cluster_core.errors import KotobaError
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S
@@ -122,7 +125,7 @@ async def insert_beside_an_idle_job(world):
     watch, (node, other, _) = await with_users(world), world.nodes
     job = Session(node)
     await job.run("MATCH (u:User) WHERE u.id % 1000 < 200 SET u.n = 1")
-    inserted = await waiting(cypher(other, "CREATE (:User {id: 900})"), IDLE_S - 1)
+    inserted = await waiting(cypher(other, "CREATE (:User {id: 900})"), PAUSE_S_MAX - 1)
     await asyncio.sleep(2)
     assert inserted.done(), "an idle job holds back an unrelated insert"
     await inserted

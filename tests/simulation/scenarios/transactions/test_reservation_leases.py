@@ -4,7 +4,10 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator.statements.execution.locking.reservation_lease import LEASE_S
+from cluster_core.coordinator.statements.execution.locking.reservation_lease import (
+    LEASE_S,
+    PAUSE_S_MAX,
+)
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
@@ -206,6 +209,16 @@ def test_a_transaction_that_has_summarized_a_search_keeps_its_reservation(statem
     play(1, scenario)
 
 
+def test_a_json_write_outlasts_the_reservation_of_an_idle_client():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        await Session(node).run("MATCH (u:User) WHERE u.name STARTS WITH 'u' SET u.n = 1")
+        inserted = await waiting(execute(other, CreateNode(("User",), {"name": "u"})), 2)
+        await inserted
+
+    play(1, scenario)
+
+
 def test_an_idle_job_keeps_its_locks_but_not_its_reservation():
     play(1, insert_beside_an_idle_job)
 
@@ -231,7 +244,7 @@ def test_a_job_that_keeps_working_keeps_its_reservation():
         await job.run("MATCH (u:User) SET u.n = 1 RETURN count(*)")
         inserted = cypher(other, "CREATE (:User {name: 'new'})")
         for _ in range(3):
-            inserted = await waiting(inserted, IDLE_S - 1)
+            inserted = await waiting(inserted, PAUSE_S_MAX - 1)
             await job.run("RETURN 1")
         await job.commit()
         await inserted

@@ -39,6 +39,9 @@ from cluster_core.txn.claims.claimant import Claimant
 __all__ = ["LEASE_S", "ReservationLease"]
 
 LEASE_S: Final = 0.5
+PAUSE_S_MAX: Final = 4.0
+"""A needed reservation lapses after such a pause of its client. That is within the default timeout
+of a JSON write, which thus never fails for the reservation of an idle client."""
 KEYS_MAX: Final = 32
 """More listed keys are probably the candidates of a scan, and lapse with it."""
 
@@ -119,7 +122,7 @@ class ReservationLease:
         self.start()
         self.allow_lapse()
         if self._claimant.lapse is not None:
-            self._timers.set(self._give_up, self._claimant.idle_at)
+            self._timers.set(self._give_up, min(self._claimant.idle_at, within(PAUSE_S_MAX)))
 
     def before_statement(self) -> None:
         self._timers.clear(self._give_up)
