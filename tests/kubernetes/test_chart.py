@@ -341,6 +341,9 @@ def test_the_values_of_the_previous_chart_keep_what_clients_rely_on(namespace, o
     assert after == before
 
     # The templates have the same defaults as values.yaml, which that upgrade has not read.
+    # Only the default of the routing has changed.
     manifest = namespace.do("helm get manifest graph")
+    assert manifest.count("value: servers}") == 1
     namespace.do(UPGRADE)
-    assert namespace.do("helm get manifest graph") == manifest
+    expected = manifest.replace("value: servers}", "value: dialled}")
+    assert namespace.do("helm get manifest graph") == expected
