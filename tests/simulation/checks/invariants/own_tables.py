@@ -33,6 +33,8 @@ def _check(node: Server) -> None:
             f"group {group}: {node.node_id} would close it at an old index"
         )
     for database in node.databases.opened.values():
+        if node.databases._is_closed and not database.router._groups:
+            continue  # a stopping server has closed it, so it refuses every group
         own = {
             group: one
             for group, one in host.replicas.items()
