@@ -92,7 +92,8 @@ def test_an_operation_fails_with_an_earlier_one_that_the_client_may_repeat(idemp
         await with_users(world)
         await Session(world.nodes[0]).run(RESERVE_NAMES)
         operations = [merge(2, FIRST), merge(2, ONLY_STATE), merge(1, ONLY_STATE)]
-        done = await batch(world.nodes[1], operations, idempotency_key=idempotency_key)
+        before_lapse = {"timeout_ms": 3_000, "idempotency_key": idempotency_key}
+        done = await batch(world.nodes[1], operations, **before_lapse)
         assert [isinstance(outcome, Conflict) for outcome in done] == [True, True, False]
         states = "MATCH (u:User) RETURN u.state ORDER BY u.id"
         assert await cypher(world.nodes[2], states) == [["second"], [None]]
