@@ -4,7 +4,6 @@ from contextlib import nullcontext
 from random import Random
 
 import pytest
-import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.cypher.binder.queries import bind_statement
@@ -20,8 +19,6 @@ from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.seeds import reported_seed
 from tests.simulation.harness.eager_cache import eager_cache
-
-pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 CHAIN = """UNWIND range(1, $length) AS i CREATE (n:N {i: i, odd: i % 2, same: 0})
     WITH collect(n) AS made UNWIND range(1, $length - 1) AS i
@@ -160,8 +157,9 @@ def folder(tmp_path_factory):
     return tmp_path_factory.mktemp("imports")
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["store", "cache"])
+@pytest.fixture(params=["store", "cache"])
 async def node(request, folder):
+    """A shared server would read the deleted chains of all earlier tests."""
     config = ClusterConfig(partition_count=2, imports=ImportConfig(folder=str(folder)))
     on_cache = request.param == "cache"
     with eager_cache(patience_s=30, for_writes=True) if on_cache else nullcontext():
