@@ -52,7 +52,9 @@ async def policies_of_the_notes(http: httpx.AsyncClient) -> list[list[Any]]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("position", [1, 2], ids=["middle", "end"])
+@pytest.mark.parametrize(
+    "position", [pytest.param(1, marks=pytest.mark.full), 2], ids=["middle", "end"]
+)
 @pytest.mark.parametrize(("release", "chain"), CHAINS)
 async def test_a_restore_answers_as_the_release_that_wrote_the_backup(
     tmp_path: Path, release: str, chain: str, position: int

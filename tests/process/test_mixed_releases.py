@@ -215,9 +215,7 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
     ("commit", "problem"),
     [
         pytest.param("56c57f4", "node2 runs 0.8.0, a release before 0.9.0", id="0.8.0"),
-        pytest.param(
-            "451635f", "node2 runs a release before 0.9.0", id="0.7.0", marks=pytest.mark.full
-        ),
+        pytest.param("451635f", "node2 runs a release before 0.9.0", id="0.7.0"),
     ],
 )
 @pytest.mark.timeout(900)

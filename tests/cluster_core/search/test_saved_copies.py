@@ -99,6 +99,7 @@ async def short_run(folder, statement, **replication):
         return await rows_of(node, statement), node.node.search_metrics.builds
 
 
+@pytest.mark.slow
 async def test_a_copy_that_is_newer_than_its_store_is_not_loaded(tmp_path):
     """The earlier store is first used without the copy, so that its clock and logs overtake it."""
     later, earlier = tmp_path / "later", tmp_path / "earlier"

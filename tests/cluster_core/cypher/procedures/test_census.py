@@ -89,6 +89,7 @@ async def test_the_store_continues_where_the_cache_has_no_room(node, monkeypatch
     assert await answers(node) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_cache", [True, False])
 async def test_rare_keys_and_connections_are_listed_unless_hidden(node, monkeypatch, has_cache):
     async def rare_keys(policy=None):
@@ -130,6 +131,7 @@ async def test_a_transaction_sees_its_own_labels(node):
     transaction.rollback()
 
 
+@pytest.mark.slow
 async def test_a_new_label_conflicts_with_a_transaction_that_has_listed_them(node):
     transaction = node.begin_cypher()
     await transaction.run("CALL db.labels()")
