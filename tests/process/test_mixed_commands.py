@@ -160,7 +160,7 @@ def test_an_import_of_wrapped_properties_stores_what_it_did(previous_release, tm
     ("options", "last"),
     [([], ["3", "3.10"]), (["--bulk"], ["3", "3.10"]), (["--infer-types"], [3, 3.1])],
 )
-def test_an_import_of_the_previous_release_resumes_with_its_types(
+def test_an_import_of_the_previous_release_is_finished_with_its_types(
     previous_release, tmp_path, options, last
 ):
     cluster = LocalCluster(1, folder=tmp_path / "cluster", options={"partition_count": 1})
@@ -173,7 +173,10 @@ def test_an_import_of_the_previous_release_resumes_with_its_types(
         command = ["env", python_path(previous_release), sys.executable, "-c", INTERRUPTED_IMPORT]
         command += [f"--url={cluster.urls[0]}", *arguments]
         assert subprocess.run(command, cwd=cluster.folder, check=False).returncode == 9
-        kotoba(ROOT, cluster, *arguments)
+        if "--infer-types" in options:
+            code, _, said = kotoba(ROOT, cluster, *arguments, check=False)
+            assert (code, "the kotoba command of that release" in said) == (2, True)
+        kotoba(previous_release if "--infer-types" in options else ROOT, cluster, *arguments)
         nodes = db.cypher("MATCH (n) RETURN n.id, n.python ORDER BY n.id").rows
         assert [node[0] for node in nodes] == list(map(type(last[0]), "1234"))
         assert (list(nodes[2]), db.find_edges().count()) == (last, 2)

@@ -260,6 +260,11 @@ TABLE = {
         ([[7]], [[7]], [[None]], [[7]]),
     ),
 }
+INTENDED_BREAKS = {
+    "impersonation": ([["bob"]], [["bob"]], "200 Invalid", [["bob"]]),
+    "forbidden impersonation": ("Forbidden", "403 Forbidden", "200 Invalid", ABSENT),
+}
+"""The outcomes in this tree, where the changelog announces a change."""
 
 
 @pytest.fixture(scope="module", params=[None, PREVIOUS], ids=["current", "previous"])
@@ -270,6 +275,7 @@ def server(request, tmp_path_factory):
         httpx.Client(base_url=cluster.urls[0], trust_env=False, timeout=60) as http,
     ):
         cluster.query_log = logs / "node1.jsonl"
+        cluster.intended_breaks = {} if commit else INTENDED_BREAKS
         for statement in SETUP:
             response = http.post(
                 "/v1/cypher", json={"statement": statement}, auth=("root", PASSWORD)
@@ -280,8 +286,8 @@ def server(request, tmp_path_factory):
 
 @pytest.mark.parametrize("row", TABLE)
 async def test_each_protocol_behaves_as_released(server, row):
-    scenario, expected = TABLE[row]
-    outcomes = []
+    scenario, released = TABLE[row]
+    expected, outcomes = server.intended_breaks.get(row, released), []
     async with httpx.AsyncClient(base_url=server.urls[0], trust_env=False, timeout=60) as http:
         for protocol, outcome in zip(PROTOCOLS, expected, strict=True):
             async with sessions_of(protocol, [http], bolt_url_of(server)) as connect:
