@@ -121,7 +121,8 @@ def test_the_search_program_prints_the_documented_output(
 def test_two_clients_get_the_documented_outcome_at_each_isolation_level(
     server: dict[int, int], tmp_path: Path
 ) -> None:
-    [(program, printed)] = programs_of(ROOT / "docs/use/transactions.md")
+    page = ROOT / "docs/use/transactions.md"
+    [program], [printed, _shell_input] = blocks_of(page, "python"), blocks_of(page, "text")
     assert run_program(program, tmp_path, server) == printed
 
 
