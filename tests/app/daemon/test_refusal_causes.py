@@ -38,7 +38,16 @@ async def test_a_refusal_lasts_as_long_as_its_cause(tmp_path, monkeypatch):
     tls = _tls(settings)
     transport = _transport(settings, tls)
     cluster = _compose(
-        settings, transport, tls, [], None, None, plugins=None, wants_keys=True, mode=Mode()
+        settings,
+        transport,
+        tls,
+        [],
+        None,
+        None,
+        plugins=None,
+        wants_keys=True,
+        mode=Mode(),
+        notices=[],
     )
     await cluster.start(settings.address)
     try:
