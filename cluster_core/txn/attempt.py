@@ -185,6 +185,7 @@ class Transaction:
             first, other = sorted([self.error, error], key=_index_of)
             if "alike" in first.extra:
                 first.extra["alike"] |= other.extra.get("alike", {})
+                first.extra.setdefault("ambiguous", []).extend(other.extra.get("ambiguous", ()))
             self.error = first
 
     def answer(self) -> TransactionResult:

@@ -15,7 +15,7 @@ import asyncio
 from collections import deque
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.key_resolver import KeyResolver
@@ -32,6 +32,7 @@ from cluster_core.errors import (
     AlreadyExists,
     Conflict,
     CutOff,
+    InvalidRequest,
     KeyMoved,
     KotobaError,
     NotFound,
@@ -109,6 +110,8 @@ class _MergeState:
     """Its unique keys, in the order of ``node_keys``."""
     edge: Digest = b""
     """The existing edge that an edge merge has found."""
+    is_ambiguous: bool = False
+    """True if other edges matched too."""
     refused: str = ""
     """The CID of the vertex that last conflicted with the merge. It may be the merge's own target,
     created concurrently.
@@ -130,6 +133,7 @@ class _MergeState:
             self.outcome = outcome
         elif isinstance(self.asked.operation, MergeEdge):
             self.edge = outcome.digest if isinstance(outcome, OperationResult) else earlier.edge
+            self.is_ambiguous = earlier.is_ambiguous
 
 
 class _Chain:
@@ -308,7 +312,8 @@ class Merges:
     def _item(self, one: _MergeState, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
         """Build the plain operation from the keys' owners.
 
-        Raises a lookup's error, or NotFound if a key that is not being merged has no owner.
+        Raises a lookup's error, NotFound if a key that is not being merged has no owner, and
+        InvalidRequest for an ambiguous edge merge.
         """
         asked, found = one.asked, list[tuple[UniqueKey, Digest]]()
         for key in one.keys:
@@ -324,6 +329,8 @@ class Merges:
                 if not owner
                 else self._placed(node_update(merge, owner), found)
             )
+        if one.is_ambiguous and asked.needs_one_edge:
+            raise _ambiguous_merge()
         fields = {}
         for field_name, (_, owner) in zip(sorted(asked.keys), found, strict=True):
             if not owner:
@@ -368,6 +375,10 @@ class TransactionLookups:
         """The identity of each edge merge, by operation index."""
         self._edges: dict[tuple[int, _Merged], Digest] = {}
         """The existing edge found by each merge. Kept per merge, as a deletion may come between."""
+        self._matched: dict[tuple[int, _Merged], Literal["one", "several"]] = {}
+        """The number of edges that an edge merge has itself found."""
+        self._created_by: dict[str, _Merged] = {}
+        """The identity of the merge behind each edge that a merge creates, by the edge's ref."""
         self._executed: list[BatchOperation] = []
         self.may_differ = any(isinstance(one, FindingOperation) for one in operations)
         """True if a retry of the request may resolve to different operations."""
@@ -388,7 +399,7 @@ class TransactionLookups:
         owners = await self._merges.owners.find(asked, deadline)
         pending_writes = PendingWrites(asked, owners)
         found: dict[int, Led] = {}
-        self._executed = []
+        self._executed, self._created_by = [], {}
         for index, one in enumerate(self._operations):
             if isinstance(one, FindingOperation):
                 resolved, found[index] = self._resolved(
@@ -448,27 +459,40 @@ class TransactionLookups:
                 raise key_not_found(asked.keys[name], name, index=index)
         operation = with_found(merge, fields)
         if isinstance(operation, MergeEdge):
-            return self._merged_edge(operation, asked.ref, refs, pending_writes, index), found
+            return self._merged_edge(operation, asked, refs, pending_writes, index), found
         return BatchOperation(operation, asked.ref, refs), found
 
     def _merged_edge(
         self,
         merge: MergeEdge,
-        ref: str | None,
+        asked: FindingOperation,
         refs: dict[str, str],
         pending_writes: PendingWrites,
         index: int,
     ) -> BatchOperation:
-        """Update an edge created by this transaction or an existing edge, or else create one."""
+        """Update an edge created by this transaction or an existing edge, or else create one.
+
+        Only a creation counts the matches. So a merge that needs the edge of another kind of
+        operation to be the only match is first sent as a creation, which fails.
+        """
+        ref = asked.ref
         creation = BatchOperation(edge_creation(merge), ref, refs)
         between = pending_writes.between(creation)
         self._merged[index] = merged = (between, encode_content(merge.key))
-        made = pending_writes.edge(between, merge.key)
-        if isinstance(made, str):
-            return BatchOperation(UpdateEdge(b"", merge.properties), ref, {"cid": made})
+        matched = self._matched.get((index, merged))
+        if asked.needs_one_edge and matched == "several":
+            error = _ambiguous_merge()
+            error.extra["index"] = index
+            raise error
+        if made := pending_writes.edges(between, merge.key):
+            is_counted = matched or [*map(self._created_by.get, made)] == [merged]
+            if asked.needs_one_edge and not is_counted:
+                return creation
+            return BatchOperation(UpdateEdge(b"", merge.properties), ref, {"cid": made[0]})
         if edge := self._edges.get((index, merged)):
             hint = {field: name for field, name in refs.items() if field == "source_cid"}
             return BatchOperation(edge_update(merge, edge), ref, hint)
+        self._created_by[ref or _own_ref(index)] = merged
         return creation
 
     def answer(self, result: TransactionResult) -> TransactionResult:
@@ -496,11 +520,15 @@ class TransactionLookups:
 
     def _is_edge_lookup_stale(self, index: int, executed: Operation, error: KotobaError) -> bool:
         if isinstance(error, AlreadyExists):
-            self._note_edges({at: parse_cid(cid) for at, cid in error.extra["alike"].items()})
+            alike, ambiguous = error.extra["alike"], set(error.extra.get("ambiguous", ()))
+            for at in alike:
+                self._matched[at, self._merged[at]] = "several" if at in ambiguous else "one"
+            self._note_edges({at: parse_cid(cid) for at, cid in alike.items()})
             return True
         gone = isinstance(error, NotFound) and isinstance(executed, UpdateEdge)
         if not gone or not self._edges.get((index, self._merged[index])):
             return False
+        self._matched.pop((index, self._merged[index]), None)
         self._note_edges({index: b""})
         return True
 
@@ -508,14 +536,20 @@ class TransactionLookups:
         """Record the edges that merges found, or ``b""`` for none.
 
         A finding probably holds for identical later merges too, but says nothing about earlier
-        ones.
+        ones. After an ambiguous finding, a merge that needs one edge counts for itself.
         """
-        latest: dict[_Merged, Digest] = {}
+        latest: dict[_Merged, int] = {}
         for index, merged in sorted(self._merged.items()):
             if index in found:
-                latest[merged] = found[index]
-            if merged in latest:
-                self._edges[index, merged] = latest[merged]
+                latest[merged] = index
+            if (finder := latest.get(merged)) is None:
+                continue
+            asked = self._operations[index]
+            assert isinstance(asked, FindingOperation)
+            if asked.needs_one_edge and self._matched.get((finder, merged)) == "several":
+                self._edges.pop((index, merged), None)
+            else:
+                self._edges[index, merged] = found[finder]
 
 
 def _runnable(states: list[_MergeState]) -> list[_MergeState]:
@@ -561,11 +595,20 @@ def _is_lookup_stale(one: _MergeState, executed: Operation, outcome: Outcome) ->
     if isinstance(merge, MergeEdge):
         if isinstance(outcome, AlreadyExists):
             one.edge = parse_cid(outcome.extra["existing"])
+            one.is_ambiguous = outcome.extra.get("is_ambiguous", False)
             return True
         if isinstance(outcome, NotFound) and isinstance(executed, UpdateEdge):
-            one.edge = b""
+            one.edge, one.is_ambiguous = b"", False
             return True
     return False
+
+
+def _ambiguous_merge() -> InvalidRequest:
+    why = (
+        "several parallel edges match; name a property that distinguishes them, "
+        "or change them all with Cypher's MERGE"
+    )
+    return invalid([{"where": "key", "why": why}])
 
 
 def key_not_found(node_key: NodeKey, where: str, **extra: Any) -> NotFound:

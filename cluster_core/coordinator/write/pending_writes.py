@@ -56,7 +56,7 @@ class PendingWrites:
             (one.label, index_of(key), tuple(sorted(one.key))) for key, one in asked.items()
         }
         self._names: dict[str, Entity] = {}
-        self._edges: dict[Between, dict[Entity, dict[str, Value]]] = {}
+        self._edges: dict[Between, dict[str, dict[str, Value]]] = {}
         """The properties of the edges that the transaction creates, by label and ends, then by
         ref.
         """
@@ -84,12 +84,10 @@ class PendingWrites:
         assert isinstance(one.operation, CreateEdge)
         return one.operation.label, self.entity(one, "source_cid"), self.entity(one, "target_cid")
 
-    def edge(self, between: Between, key: Mapping[str, Value]) -> Entity | None:
-        """Return the ref of the first matching edge that the transaction has created, if any."""
-        for ref, properties in self._edges.get(between, {}).items():
-            if has_key(properties, key):
-                return ref
-        return None
+    def edges(self, between: Between, key: Mapping[str, Value]) -> list[str]:
+        """Return the refs of the matching edges that the transaction has created, in order."""
+        created = self._edges.get(between, {})
+        return [ref for ref, properties in created.items() if has_key(properties, key)]
 
     def note(self, one: BatchOperation, name: str) -> BatchOperation:
         """Apply the next operation and return it. Raises InvalidRequest.
@@ -120,10 +118,10 @@ class PendingWrites:
                 self._compared.setdefault(self.between(one), set()).update(like)
             case UpdateEdge(properties=properties):
                 for between, made in self._edges.items():
-                    if entity in made:
+                    if isinstance(entity, str) and entity in made:
                         _keep_compared(made[entity], properties, self._compared[between])
                         made[entity] |= properties
-            case DeleteEdge():
+            case DeleteEdge() if isinstance(entity, str):
                 for made in self._edges.values():
                     made.pop(entity, None)
         if one.ref is not None:

@@ -22,7 +22,10 @@ __all__ = ["has_key", "key_values", "require_no_duplicate"]
 
 
 def require_no_duplicate(view: View, edge: CreateEdge | PutEdge) -> None:
-    """Raise AlreadyExists with the CID of the oldest duplicate of ``edge``, if there is one."""
+    """Raise AlreadyExists with the CID of the oldest duplicate of ``edge``, if there is one.
+
+    The error's ``is_ambiguous`` is true if there are several.
+    """
     prefix = keys.between(view.group, edge.source, edge.label, edge.target)
     wanted = key_values(_properties(edge), edge.like)
     alike = []
@@ -39,7 +42,7 @@ def require_no_duplicate(view: View, edge: CreateEdge | PutEdge) -> None:
             alike.append((record_created_at(record, timestamp), entity))
     if alike:
         cid = cid_text(min(alike)[1])
-        raise AlreadyExists(f"edge {cid} already exists", existing=cid)
+        raise AlreadyExists(f"edge {cid} already exists", existing=cid, is_ambiguous=len(alike) > 1)
 
 
 def _properties(edge: CreateEdge | PutEdge) -> Mapping[str, Value]:

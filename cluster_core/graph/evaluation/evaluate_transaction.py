@@ -135,8 +135,8 @@ def evaluate_transaction(
     """Evaluate the ``parts`` of one transaction in order, in the partition that ``view`` shows.
 
     ``operations`` gives each part's operation index, which is attached to errors as ``index``.
-    AlreadyExists for an edge lists all duplicates found, as ``alike``. Raises TooLarge if the
-    transaction writes too much in this partition.
+    AlreadyExists for an edge lists all duplicates found, as ``alike``, and the operations that have
+    several, as ``ambiguous``. Raises TooLarge if the transaction writes too much in this partition.
     """
     if parts and type(parts[-1]) is WriteSet:
         return _evaluate_write_sets(parts, view, limits)
@@ -229,6 +229,7 @@ def _with_all_duplicates(found: dict[int, AlreadyExists]) -> AlreadyExists:
     """Return the first error with all duplicates attached, so that one retry can resolve them."""
     first = next(iter(found.values()))
     first.extra["alike"] = {index: error.extra["existing"] for index, error in found.items()}
+    first.extra["ambiguous"] = [at for at, error in found.items() if error.extra["is_ambiguous"]]
     return first
 
 

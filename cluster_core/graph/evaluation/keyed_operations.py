@@ -86,7 +86,8 @@ class MergeNode(msgspec.Struct, frozen=True, kw_only=True):
 class MergeEdge(msgspec.Struct, frozen=True, kw_only=True):
     """Upsert of an edge: sets ``properties`` on the edge with this label and ends, or creates it.
 
-    With ``key``, there may be one edge for each combination of values of those properties.
+    With ``key``, there may be one edge for each combination of values of those properties. If
+    several edges match, see :attr:`FindingOperation.needs_one_edge`.
     """
 
     label: str
@@ -111,6 +112,17 @@ class FindingOperation(msgspec.Struct, frozen=True):
     @property
     def merges(self) -> bool:
         return isinstance(self.operation, MergeNode | MergeEdge)
+
+    @property
+    def needs_one_edge(self) -> bool:
+        """True for an edge merge that is refused if several edges match.
+
+        It would change only one of them, itself or through its ref. Any other returns the oldest.
+        """
+        merge = self.operation
+        return isinstance(merge, MergeEdge) and (
+            self.ref is not None or not merge.properties.keys() <= merge.key.keys()
+        )
 
     def answer(self, result: OperationResult) -> OperationResult:
         """Return ``result`` as the caller receives it: a MergeResult for a merge."""

@@ -15,6 +15,7 @@ from cluster_core import (
     DeleteEdge,
     DeleteNode,
     Edge,
+    FindEdges,
     FindingOperation,
     Get,
     KeyedQuery,
@@ -588,3 +589,82 @@ async def test_a_lookup_that_timed_out_gets_more_time(
 
     monkeypatch.setattr(KeyOwners, "_find_at", slowly)
     assert (await cluster.execute_operation(merge("ann"), timeout_ms=CONTENDED_MS)).created
+
+
+async def add_parallel_edges(cluster: KotobaCluster, *roles: str) -> list[bytes]:
+    ann = (await cluster.execute_operation(merge("ann"))).digest
+    creations = [CreateEdge("WROTE", ann, ann, {"role": role}) for role in roles]
+    return [(await cluster.execute_operation(creation)).digest for creation in creations]
+
+
+async def years(cluster: KotobaCluster) -> Counter[Any]:
+    edges = (await cluster.execute_query(FindEdges())).rows
+    return Counter(edge.properties.get("year") for edge in edges if isinstance(edge, Edge))
+
+
+def dated(**key: Value) -> FindingOperation:
+    return FindingOperation(
+        MergeEdge(label="WROTE", key=key, properties={"year": 2020}), wrote().keys
+    )
+
+
+def another_edge() -> FindingOperation:
+    return FindingOperation(CreateEdge("WROTE", b"", b"", {"role": "editor"}), wrote().keys)
+
+
+@pytest.mark.parametrize("key", [None, "once"])
+async def test_a_merge_does_not_change_one_of_several_matching_edges(
+    cluster: KotobaCluster, key: str | None
+) -> None:
+    oldest, *_ = await add_parallel_edges(cluster, "author", "author", "editor")
+    with pytest.raises(InvalidRequest, match="several parallel edges"):
+        await cluster.execute_operation(dated(), idempotency_key=key)
+    batch = [wrote(), dated(), dated(), dated(role="author"), wrote("ref"), dated(role="editor")]
+    found, *refused, changed = await cluster.execute_batch(batch, idempotency_key=key and "batch")
+    assert isinstance(found, OperationResult)
+    assert found.digest == oldest
+    assert [type(outcome) for outcome in refused] == [InvalidRequest] * 4
+    assert isinstance(changed, OperationResult)
+    assert await years(cluster) == {None: 2, 2020: 1}
+
+
+@pytest.mark.parametrize(
+    ("stored", "operations"),
+    [
+        (2, [dated()]),
+        (2, [wrote("ref")]),
+        (2, [wrote(), dated()]),
+        (1, [another_edge(), dated()]),
+        (1, [dated(), another_edge(), dated()]),
+        (1, [wrote(role="editor"), dated()]),
+        (0, [another_edge(), another_edge(), dated()]),
+        (0, [dated(), another_edge(), dated()]),
+    ],
+)
+async def test_a_transaction_counts_its_own_edges_among_the_matches(
+    cluster: KotobaCluster, stored: int, operations: list[FindingOperation]
+) -> None:
+    await add_parallel_edges(cluster, *["author"] * stored)
+    with pytest.raises(InvalidRequest, match="several parallel edges") as refused:
+        await cluster.execute_transaction(operations)
+    assert refused.value.extra["index"] == len(operations) - 1
+    assert await years(cluster) == Counter({None: stored})
+
+
+async def test_a_merge_changes_the_only_edge_that_its_transaction_leaves(
+    cluster: KotobaCluster,
+) -> None:
+    first, second = await add_parallel_edges(cluster, "author", "author")
+    await cluster.execute_transaction([wrote(), BatchOperation(DeleteEdge(first)), dated()])
+    assert await years(cluster) == {2020: 1}
+    await cluster.execute_transaction([BatchOperation(DeleteEdge(second)), another_edge(), dated()])
+    assert await years(cluster) == {2020: 1}
+
+
+async def test_a_retry_is_not_refused_for_the_parallel_edge_that_it_created(
+    cluster: KotobaCluster,
+) -> None:
+    await add_parallel_edges(cluster, "author")
+    operations = [dated(), another_edge()]
+    done = await cluster.execute_transaction(operations, idempotency_key="once")
+    assert await cluster.execute_transaction(operations, idempotency_key="once") == done
