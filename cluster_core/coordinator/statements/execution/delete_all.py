@@ -4,10 +4,13 @@ Each step deletes some entities of the first step's snapshot and returns a curso
 snapshot. No state is kept here, so any server can run any step, and a repeated step finds most of
 its work done. Entities written in the meantime stay, except edges of deleted nodes.
 
-Edges are deleted first, so that a hub takes many small transactions instead of a large one that
-blocks other writers. A few hundred deletions per transaction are several times faster than single
-ones. A transaction that meets an obstacle is retried as single deletions. Those would add to an
-overload, so a slow one is retried in parts, and one that is not admitted is left to the next step.
+A node that is selected by label is deleted atomically with its edges, so it keeps them if it loses
+the label first. Otherwise, and for a hub, the edges go first, in many small transactions instead of
+a large one that blocks other writers.
+
+A few hundred deletions per transaction are several times faster than single ones. A transaction
+that meets an obstacle is retried as single deletions. Those would add to an overload, so a slow one
+is retried in parts, and one that is not admitted is left to the next step.
 """
 
 import asyncio
@@ -90,8 +93,13 @@ class _Tally:
     """The counts of one step, and its last failure."""
 
     def __init__(self) -> None:
-        self.nodes = self.edges = 0
+        self.deleted_nodes: set[Digest] = set()
+        self.edges = 0
         self.failure: KotobaError | None = None
+
+    @property
+    def nodes(self) -> int:
+        return len(self.deleted_nodes)
 
 
 class BulkDelete:
@@ -115,7 +123,8 @@ class BulkDelete:
         tally = _Tally()
         if isinstance(find, FindNodes):
             vertices = [row for row in found.rows if isinstance(row, Vertex)]
-            still_there = await self._delete_vertices(vertices, find.labels, tally, deadline)
+            delete = self._delete_labelled if find.labels else self._delete_edges_first
+            still_there = await delete(vertices, find.labels, tally, deadline)
         else:
             edges = [row for row in found.rows if isinstance(row, Edge)]
             still_there = await self._delete_edges(edges, tally, deadline)
@@ -141,7 +150,33 @@ class BulkDelete:
         tally.edges += deleted
         return len(edges) - deleted - sum(isinstance(one, NotFound) for one in outcomes)
 
-    async def _delete_vertices(
+    async def _delete_labelled(
+        self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
+    ) -> int:
+        """Delete ``vertices`` in groups with a bounded number of edges. Return how many remain."""
+        clock, enough = asyncio.get_running_loop().time, _half_way(deadline)
+        todo = await self._labelled([vertex.digest for vertex in vertices], labels, deadline)
+        size = len(todo)
+        while todo:
+            group = todo[:size]
+            edges = await self._edges_of(group, deadline)
+            if len(edges) < DELETIONS_IN_FLIGHT:
+                remaining = await self._detach(group, labels, tally, deadline)
+                deleted = tally.deleted_nodes
+                tally.edges += sum(it.source in deleted or it.target in deleted for it in edges)
+            elif len(group) == 1:
+                remaining = await self._delete_edges_first(group, labels, tally, deadline)
+            else:
+                size = len(group) // 2
+                continue
+            todo = todo[size:]
+            if remaining or clock() >= enough:
+                return remaining + len(todo)
+            if 2 * len(edges) < DELETIONS_IN_FLIGHT:
+                size *= 2
+        return 0
+
+    async def _delete_edges_first(
         self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
     ) -> int:
         """Delete ``vertices`` and return how many remain after a timeout or a failure."""
@@ -157,12 +192,18 @@ class BulkDelete:
                 return len(vertices)
             if len(edges) < DELETIONS_IN_FLIGHT:
                 break
-        todo = list(vertices)
+        return await self._detach(vertices, labels, tally, deadline)
+
+    async def _detach(
+        self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
+    ) -> int:
+        """Delete each vertex that still has ``labels``, with its edges. Return how many remain."""
+        clock, todo = asyncio.get_running_loop().time, list(vertices)
         while todo and tally.failure is None and clock() < deadline:
-            todo = await self._delete_bare(todo, labels, tally, deadline)
+            todo = await self._try_detach(todo, labels, tally, deadline)
         return len(todo)
 
-    async def _delete_bare(
+    async def _try_detach(
         self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
     ) -> list[Vertex]:
         """Delete vertices and return those that remain. A changed one may have lost the label, and
@@ -179,7 +220,7 @@ class BulkDelete:
             if isinstance(outcome, PreconditionFailed):
                 changed.append(vertex.digest)
             elif isinstance(outcome, OperationResult):
-                tally.nodes += 1
+                tally.deleted_nodes.add(vertex.digest)
             elif not isinstance(outcome, NotFound):
                 remaining.append(vertex)
         return remaining + await self._labelled(changed, labels, deadline)

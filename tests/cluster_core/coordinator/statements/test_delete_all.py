@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
+from itertools import pairwise
 
 import pytest
 
@@ -173,3 +174,25 @@ async def test_nodes_that_have_outgrown_their_page_are_also_deleted() -> None:
         await execute(node, [UpdateNode(one, {"text": "x" * 4_000}) for one in there])
         step = await node.delete_nodes("Person", cursor=first.cursor)
         assert (step.nodes, step.cursor) == (9, None)
+
+
+@pytest.mark.parametrize("in_flight", [5, 2_000])
+async def test_a_node_that_loses_the_label_within_a_step_keeps_its_edges(
+    node: KotobaCluster, monkeypatch: pytest.MonkeyPatch, in_flight: int
+) -> None:
+    spared, *others = persons = await people(node, 6)
+    (city,) = await execute(node, [CreateNode(("City",))])
+    await execute(node, [CreateEdge("LIVES_IN", one, city) for one in persons])
+    await execute(node, [CreateEdge("KNOWS", *pair) for pair in pairwise(others)])
+    edges_of = delete_all.BulkDelete._edges_of
+
+    async def relabel_after_reading(self, vertices, deadline):
+        edges = await edges_of(self, vertices, deadline)
+        await node.execute_operation(UpdateNode(spared, labels=("Robot",)))
+        return edges
+
+    monkeypatch.setattr(delete_all, "DELETIONS_IN_FLIGHT", in_flight)
+    monkeypatch.setattr(delete_all.BulkDelete, "_edges_of", relabel_after_reading)
+    step = await node.delete_nodes("Person")
+    assert (step.nodes, step.edges, step.cursor) == (5, 9, None)
+    assert await count_of(node, "edges") == 1
