@@ -10,7 +10,8 @@ from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of
 from cluster_core.cypher.planner.joins import plan_hash_join
 from cluster_core.cypher.planner.optimizer import Follow
-from cluster_core.cypher.planner.patterns import GraphPlanner, Supply
+from cluster_core.cypher.planner.pattern_state import Supply
+from cluster_core.cypher.planner.patterns import GraphPlanner
 from cluster_core.cypher.runtime.cached.expand import (
     CachedConnect,
     CachedDegree,

@@ -3,7 +3,8 @@
 from cluster_core.cypher.binder.bound_tree import Graph
 from cluster_core.cypher.planner.cached_patterns import CachedGraphPlanner
 from cluster_core.cypher.planner.or_expansion import plan_alternatives
-from cluster_core.cypher.planner.patterns import GraphPlanner, Supply
+from cluster_core.cypher.planner.pattern_state import Supply
+from cluster_core.cypher.planner.patterns import GraphPlanner
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.selectors import plan_selection
 from cluster_core.cypher.planner.semi_joins import plan_from_subquery

@@ -6,16 +6,12 @@ its slots are bound.
 
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
-from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
-from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
-from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.binder.bound_tree import Graph, Link
+from cluster_core.cypher.binder.expressions import has_guard, slots_of
 from cluster_core.cypher.logical.paging import is_one_element
-from cluster_core.cypher.parser import expressions as tree
-from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.access_paths import STORE_COSTS, Find
-from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.joins import (
     as_seek_in_loop,
@@ -26,20 +22,16 @@ from cluster_core.cypher.planner.joins import (
     plan_union,
 )
 from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
-from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
-from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
+from cluster_core.cypher.planner.pattern_state import Supply
+from cluster_core.cypher.planner.variable_length import VariableLengthPlanner
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, paging, scans
-from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
-from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
-from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
-from cluster_core.cypher.runtime.paths.repeat import Repeat
-from cluster_core.cypher.runtime.paths.shortest_path import Shortest
-from cluster_core.cypher.runtime.paths.var_length import Trails
+from cluster_core.cypher.runtime.operators.hops import HopSpec
+from cluster_core.cypher.runtime.operators.rows import PatternFilter
 from cluster_core.cypher.store import Index
 from cluster_core.scan.plan import OrderBy
 
-__all__ = ["GraphPlanner", "Supply"]
+__all__ = ["GraphPlanner"]
 
 _ACCESS_NAMES: Final = {"scan": "Scan", "seek": "Join", "hash": "HashJoin", "union": "UnionSeek"}
 _PUSHED_MAX: Final = 16
@@ -48,69 +40,17 @@ _DEGREE_ROWS_MIN: Final = 16
 _FAN_OUT_MIN: Final = 3
 _SPARED_ROWS_MIN: Final = 5_000
 """Deduplication pays only before rows multiply so often; on the cache, to so many."""
-_PRUNED_STEPS_MIN: Final = 3
-"""A search after an enumerated prefix pays only if the bounds differ by so many steps."""
 _SORTED_ROWS_MAX: Final = 50_000
 _LEADER_COST_FACTOR: Final = 3
 """A page starts at its leader if that costs at most so many times more, or if it has more rows."""
 
 
-class Supply(NamedTuple):
-    """The shortcuts that a pattern's plan took in response to a :class:`Demand`."""
-
-    counted: bool = False
-    """The rows carry only their grouping keys."""
-    times: int | None = None
-    """The slot that holds a row's multiplicity."""
-    as_set: bool = False
-    """The slot of the counted node holds a set of ids."""
-    presorted: int | None = None
-    """The slot that is true if the rows arrive in the demanded order."""
-    is_stable: bool = False
-    """The rows are in the order of a page already."""
-
-
-class GraphPlanner:
+class GraphPlanner(VariableLengthPlanner):
     """Plans one pattern with the access operators of the store.
 
     The subclass in ``cached_patterns.py`` emits those of the column cache. It overrides the methods
     that choose an operator, which is why some of them only forward a call.
     """
-
-    def __init__(
-        self,
-        graph: Graph,
-        builder: PlanBuilder,
-        demand: Demand,
-        plan_body: PlanGraph,
-    ) -> None:
-        self.plan_body = plan_body
-        """Plans the body of a quantified path pattern."""
-        self.builder = builder
-        self.demand = demand
-        self.formatter = builder.statement.formatter
-        self.pattern = Pattern(graph)
-        self.unbound = set(graph.declares)
-        for slot in graph.declares:  # a subquery in a condition may be planned twice
-            builder.statement.lengths.pop(slot, None)
-        self.anchor = anchor if (anchor := builder.statement.anchor) in graph.declares else None
-        self.leader = min(graph.declares & builder.statement.segment_slots.keys(), default=None)
-        """The slot whose scan order the rows should have (``paging.py``)."""
-        self.fan_out = 1.0
-        self.input_rows = builder.rows
-        """The estimated input of the current move."""
-        self.pending = self.pattern.conditions
-        each = replace(graph, links=self.pattern.links).link_conditions
-        self.needed_by_links = set().union(*map(slots_of, each))
-        self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
-        self.walked: list[Link] = []
-        self.dead: set[int] = set()
-        """The nodes that cause no duplicate rows, as they are unique or were deduplicated."""
-        self.supply = Supply(demand.counted)
-        self.error_slot: int | None = None
-        """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
-        self.pushed: tuple[int, set[Condition]] | None = None
-        """For the filter after a scan: its :attr:`~scans.Scan.exact`, and its conditions."""
 
     def plan(self, merging: bool) -> Supply:
         builder = self.builder
@@ -186,7 +126,7 @@ class GraphPlanner:
         stage = partial(paging.Segments, slot, size, self.fan_out)
         self.builder.add("Segments", self.formatter.name(leader), stage)
 
-    # Slot liveness
+    # Deduplication
 
     def _deduplicate(self, later: list[Move]) -> None:
         """Drop the rows that differ only in nodes that nothing reads any more."""
@@ -207,102 +147,6 @@ class GraphPlanner:
         if dead - self.dead and max(move.found for move in later) >= rows_min:
             self.dead = dead
             builder.deduplicate(live - self.unbound)
-
-    def _is_consumed(self, slot: int) -> bool:
-        """Return True if a later clause may need more of the slot than its least length.
-
-        If the demand names no slots, any reference in the statement counts.
-        """
-        if (slots := self.demand.slots) is None:
-            return self.builder.statement.uses[slot] > 0
-        return slot in slots or slot in self.demand.minimized
-
-    def _is_demanded(self, slot: int) -> bool:
-        """Return True if a later clause may need the slot, if only its least length."""
-        return self._is_consumed(slot) or slot in self.demand.measured
-
-    def _is_wanted(self, slot: int) -> bool:
-        """Like :meth:`_is_demanded`, but pending conditions and those of links count too."""
-        return self._is_read(slot) or slot in self.demand.measured
-
-    def _is_read(self, slot: int) -> bool:
-        """Like :meth:`_is_consumed`, but pending conditions and those of links count too."""
-        return (
-            self._is_consumed(slot)
-            or slot in self.needed_by_links
-            or any(slot in it.needs for it in self.pending)
-        )
-
-    def _needs_relationships(self, link: Link) -> bool:
-        """Return True if the link's relationships are needed, if only for uniqueness checks."""
-        return (
-            self._is_wanted(link.slot)
-            or any(link.slot in path.links for path in self.paths)
-            or self._overlaps_later(link)
-        )
-
-    def _overlaps_later(self, link: Link) -> bool:
-        later = (it for it in self.pattern.links if it is not link and it not in self.walked)
-        return any(_overlap(link, other) for other in later)
-
-    # Conditions and paths
-
-    def _settle(self, rows: float) -> None:
-        """Add the filters and paths whose slots are now bound."""
-        self._filter_ready(rows)
-        self.pushed = None
-        if self._make_paths(self.builder):
-            self._filter_ready()
-
-    def _filter_ready(self, rows: float | None = None) -> None:
-        builder, ready = self.builder, self._take_ready()
-        fallible = [it for it in ready if it.may_fail]
-        last = (
-            not self.pending
-            and len(self.walked) == len(self.pattern.links)
-            and self.unbound.isdisjoint(self.pattern.graph.nodes)
-        )
-        if not fallible or (last and len(ready) == 1):
-            self._filter(ready, builder, rows)
-            return
-        safe = [it.expression for it in ready if not it.may_fail]
-        evaluators = [conjunction(safe, builder)] if safe else []
-        evaluators += [conjunction([it.expression], builder) for it in fallible]
-        slot = builder.statement.slot() if self.error_slot is None else self.error_slot
-        self.error_slot = None if last else slot
-        builder.rows = builder.rows / 2 if rows is None else rows
-        details = self.formatter.all_of((it.expression for it in ready), " AND ")
-        builder.add("Filter", details, partial(PatternFilter, evaluators, slot, last))
-
-    def _take_ready(self) -> list[Condition]:
-        ready = [it for it in self.pending if not it.random and it.needs.isdisjoint(self.unbound)]
-        self._drop(ready)
-        return ready
-
-    def _drop(self, conditions: list[Condition]) -> None:
-        dropped = set(conditions)
-        self.pending = [it for it in self.pending if it not in dropped]
-
-    def _filter(
-        self, conditions: list[Condition], builder: PlanBuilder, rows: float | None = None
-    ) -> None:
-        if conditions:
-            builder.rows = builder.rows / 2 if rows is None else rows
-            expressions = [condition.expression for condition in conditions]
-            exact, pushed = self.pushed or (None, set())
-            proven = exact if pushed.issuperset(conditions) else None
-            stage = partial(Filter, conjunction(expressions, builder), proven)
-            builder.add("Filter", self.formatter.all_of(expressions, " AND "), stage)
-
-    def _make_paths(self, builder: PlanBuilder) -> list[NamedPath]:
-        ready = [path for path in self.paths if self.unbound.isdisjoint((path.first, *path.links))]
-        if ready:
-            slots = [path.slot for path in ready]
-            details = ", ".join(self.formatter.named(slots))
-            builder.add("Path", details, partial(expand.MakePaths, ready), binds=slots)
-            self.paths = [path for path in self.paths if path not in ready]
-            self.unbound.difference_update(slots)
-        return ready
 
     # Access paths
 
@@ -460,38 +304,6 @@ class GraphPlanner:
 
     # Expansions
 
-    def _hop_spec(self, follow: Follow, *, each: bool = True) -> HopSpec:
-        link, backwards = follow
-        near, far = (link.right, link.left) if backwards else (link.left, link.right)
-        conditions = []
-        for slot, condition in link.each:
-            if each and self.unbound.isdisjoint(slots_of(condition)):
-                conditions.append((slot, evaluator_of(condition, self.builder)))
-            else:
-                whole = tree.Quantifier("all", Slot(slot), Slot(link.slot), condition)
-                self.pending.append(Condition(whole, slots_of(whole) & self.pattern.graph.declares))
-        way = HopSpec(
-            near,
-            far,
-            OPPOSITE[link.direction] if backwards else link.direction,
-            link.types,
-            link.slot if self._needs_relationships(link) else None,
-            tuple(other.slot for other in self.walked if _overlap(link, other)),
-            far not in self.unbound,
-            backwards,
-            *(link.length or (1, 1)),
-            tuple(conditions),
-            link.mode,
-        )
-        self.walked.append(link)
-        return way
-
-    def _add(self, name: str, follow: Follow, stage: partial[Any], more: str = "") -> None:
-        link = follow.link
-        binds = [slot for slot in (link.left, link.slot, link.right) if slot in self.unbound]
-        details = self.formatter.link(link, backwards=follow.backwards) + more
-        self.builder.add(name, details, stage, binds=dict.fromkeys(binds))
-
     def _ends(self, follow: Follow) -> None:
         way = replace(self._hop_spec(follow, each=False), slot=follow.link.slot)
         is_list = follow.link.length is not None
@@ -558,154 +370,6 @@ class GraphPlanner:
                 return partial(expand.ExpandJoin, way, slot == way.far, names, values)
         return partial(expand.Expand, way)
 
-    def _is_unreferenced(self, way: HopSpec) -> bool:
-        return way.slot is None and not (self.pending or self.paths or self._is_demanded(way.far))
-
-    def _trails(self, follow: Follow, last: bool) -> None:
-        way = self._hop_spec(follow)
-        if not self._needs_only_ends(follow.link, way, 1):
-            self._add("Trails", follow, self._trail_search(way))
-            return
-        prefix, way = self._split(way, 1)
-        if prefix is not None:
-            self._add_prefix("Trails", follow, prefix, self._trail_search(prefix))
-        self._reach(follow, way, *self._reach_options(follow.link, way, prefix), last=last)
-
-    def _repeat(self, follow: Follow, body: Graph) -> None:
-        graph, link = self.pattern.graph, follow.link
-        body, deferred = split_body(link, body, self.unbound, self.builder)
-        for expression in deferred:
-            self.pending.append(Condition(expression, slots_of(expression) & graph.declares))
-        groups = (it for it in graph.paths if it.group and it.links == [link.slot])
-        self.paths += [it for it in groups if it not in self.paths and self._is_wanted(it.slot)]
-        step = plan_step(body, follow.backwards, self.builder, self.plan_body)
-        way = self._hop_spec(follow)
-        if not (_has_simple_walks(body) and self._needs_only_ends(link, way, len(body.links))):
-            self._add("Repeat", follow, partial(Repeat, way, step))
-            return
-        prefix, way = self._split(way, len(body.links))
-        if prefix is not None:
-            self._add_prefix("Repeat", follow, prefix, partial(Repeat, prefix, step))
-            step = plan_step(body, follow.backwards, self.builder, self.plan_body)
-        options = self._reach_options(link, way, prefix)
-        self._add("RepeatReach", follow, partial(RepeatReach, way, *options, step))
-
-    def _trail_search(self, way: HopSpec) -> partial[Any]:
-        return partial(Trails, way)
-
-    # Reachability
-
-    def _needs_only_ends(self, link: Link, way: HopSpec, step: int) -> bool:
-        """Return True if one shortest trail to each end may stand for all trails to it."""
-        spread_min = 0 if way.least <= step else _PRUNED_STEPS_MIN * step
-        if not self.demand.distinct or self._overlaps_later(link):
-            return False
-        if link.mode == "walk" and (link.direction == "both" or max(step, way.least) > 1):
-            return False  # a walk may be the only way to an end
-        if way.most is not None and way.most < max(way.least + spread_min, 1):
-            return False
-        each = Graph(links=[link]).link_conditions
-        if any(map(is_volatile, (*each, *(it.expression for it in self.pending)))):
-            return False
-        paths = [path for path in self.paths if link.slot in path.links]
-        varying = {it.slot for it in self.pattern.links if it.length and it is not link}
-        if any(path.group or not varying.isdisjoint(path.links) for path in paths):
-            return False
-        return not any(map(self._is_read, (link.slot, *(path.slot for path in paths))))
-
-    def _split(self, way: HopSpec, step: int) -> tuple[HopSpec | None, HopSpec]:
-        """Split a link into a prefix of fixed length, if it needs one, and a search from there.
-
-        A search is exact only for a minimum of one step, so the steps before are enumerated.
-        """
-        if (length := way.least - step) <= 0:
-            return None, replace(way, slot=None)
-        middle, used = self.builder.statement.slot(), self.builder.statement.slot()
-        prefix = replace(way, far=middle, slot=used, closes=False, least=length, most=length)
-        most = None if way.most is None else way.most - length
-        others = (*way.others, used)
-        return prefix, replace(way, near=middle, slot=None, others=others, least=step, most=most)
-
-    def _add_prefix(self, name: str, follow: Follow, prefix: HopSpec, stage: partial[Any]) -> None:
-        details = self.formatter.link(follow.link, backwards=follow.backwards)
-        self.builder.add(name, f"the first {prefix.least} of {details}", stage)
-
-    def _reach_options(
-        self, link: Link, way: HopSpec, prefix: HopSpec | None
-    ) -> tuple[bool, int | None]:
-        """Return whether the search excludes its start, and the slot for its depth if needed."""
-        unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
-        self._drop(unequal)
-        others = {link.slot: 0} if link.slot in self.demand.measured else {}
-        others |= {it.slot: len(it.links) - 1 for it in self.paths if link.slot in it.links}
-        self.paths = [path for path in self.paths if path.slot not in others]
-        if not others:
-            return bool(unequal), None
-        depth = Slot(self.builder.statement.slot())
-        for slot, count in others.items():
-            rest = tree.Constant(count + (0 if prefix is None else prefix.least))
-            self.builder.statement.lengths[slot] = tree.Binary("+", depth, rest)
-        return bool(unequal), depth.index
-
-    def _reach(
-        self, follow: Follow, way: HopSpec, excludes_start: bool, length: int | None, *, last: bool
-    ) -> None:
-        as_set = self.demand.counted_node == way.far and last and self._is_unreferenced(way)
-        self.supply = self.supply._replace(as_set=as_set and not way.closes)
-        name = "CountReach" if self.supply.as_set else "Reach"
-        self._add(name, follow, partial(Reach, way, excludes_start, length, self.supply.as_set))
-
-    # Shortest paths
-
-    def _shortest(self, follow: Follow) -> None:
-        """Conditions on the path are part of the search, except the post-filters of a selector."""
-        link = follow.link
-        way = replace(self._hop_spec(follow), slot=link.slot)
-        paths = [path for path in self.paths if path.links == [link.slot]]
-        unknown = self.unbound - {link.slot, *(path.slot for path in paths)}
-        conditions = [it for it in self.pending if it.needs.isdisjoint(unknown) and not it.random]
-        test = PlanBuilder(self.builder.statement, self.builder.rows)
-        outside = self.pattern.pushed_into_expand | self.pattern.post_filters
-        if conditions := [it for it in conditions if it not in outside]:
-            test = self.builder.branch()
-            self._drop(conditions)
-            test.add("Path", "", partial(expand.MakePaths, paths))
-            self._filter(conditions, test)
-        inputs = tuple(it for own, each in link.each for it in slots_of(each) - {own})
-        name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
-        stage = partial(
-            Shortest,
-            replace(way, closes=True),
-            only_one=link.shortest == "one",
-            test=test.operators,
-            cycles=link.selector or way.least > 1,
-            is_list=link.length is not None,
-            inputs=None if any(is_random(each) for _, each in link.each) else inputs,
-        )
-        self._add_shortest(name, follow, way, stage)
-
-    def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
-        self._add(name, follow, stage)
-
-
-def _overlap(one: Link, other: Link) -> bool:
-    """Return True if both links could match one relationship, and Cypher forbids that."""
-    if one.clause != other.clause or one.mode == "walk" or one.shortest or other.shortest:
-        return False
-    return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
-
-
-def _has_simple_walks(body: Graph) -> bool:
-    """Return True if repetitions between distinct nodes never share a relationship.
-
-    With two directed steps of different types, sharing the first one means sharing the start, and
-    sharing the second means sharing the end.
-    """
-    match body.links:
-        case [first, second]:
-            return "both" not in (first.direction, second.direction) and not _overlap(first, second)
-    return len(body.links) == 1
-
 
 def _is_any_of_its_type(link: Link, graph: Graph) -> bool:
     """Return True for one directed hop of at most one type, between two new nodes."""
@@ -717,10 +381,3 @@ def _is_any_of_its_type(link: Link, graph: Graph) -> bool:
         and link.direction != "both"
         and len(link.types or ()) < 2
     )
-
-
-def _says_unequal(condition: Condition, one: int, other: int) -> bool:
-    match condition.expression:
-        case tree.Binary("<>", Slot(left), Slot(right)):
-            return one != other and {left, right} == {one, other}
-    return False

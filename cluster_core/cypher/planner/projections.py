@@ -13,7 +13,7 @@ from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of
-from cluster_core.cypher.planner.patterns import Supply
+from cluster_core.cypher.planner.pattern_state import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting

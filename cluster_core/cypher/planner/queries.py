@@ -34,7 +34,7 @@ from cluster_core.cypher.parser.expressions import (
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.graphs import plan_graph
-from cluster_core.cypher.planner.patterns import Supply
+from cluster_core.cypher.planner.pattern_state import Supply
 from cluster_core.cypher.planner.phases import Phases
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.planner.prefetch import prefetch_plan
